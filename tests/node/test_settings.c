@@ -75,6 +75,36 @@ TEST(sizes_have_the_units_of_redis)
     }
 }
 
+TEST(a_duration_is_converted_to_the_unit_of_its_setting)
+{
+    static const struct {
+        const char *name, *text;
+        int64_t number; /* -2: refused */
+    } cases[] = {{"backup-full-interval-seconds", "24h", 86400},
+                 {"backup-retention-seconds", "30d", 2592000},
+                 {"deleted-data-max-age-seconds", "1.5h", 5400},
+                 {"backup-point-interval-ms", "10s", 10000},
+                 {"backup-point-interval-ms", "24h", -2},
+                 {"begin-timeout-max", "1m", 60000},
+                 {"lua-time-limit", "250ms", 250},
+                 {"slowlog-log-slower-than", "5ms", 5000},
+                 {"slowlog-log-slower-than", "-1", -1},
+                 {"slowlog-log-slower-than", "106751991167d", -2},
+                 {"lfu-decay-time", "2h", 120},
+                 {"lfu-decay-time", "90s", -2},
+                 {"timeout", "300", 300},
+                 {"timeout", "500ms", -2},
+                 {"timeout", "", -2},
+                 {"maxclients", "10m", -2}};
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct setting_key key;
+        int64_t number;
+        assert_true(setting_find(bytes_str(cases[i].name), &key));
+        if (!setting_parse(key.row, bytes_str(cases[i].text), &number, NULL)) number = -2;
+        assert_int_equal(number, cases[i].number);
+    }
+}
+
 TEST(a_setting_reaches_nodes_that_are_up_or_down_or_join_later_and_survives_restarts)
 {
     struct cluster c;

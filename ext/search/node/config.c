@@ -20,14 +20,15 @@ static const struct setting settings[] = {
     {"search-max-prefix-expansions", SETTING_INTEGER, "200", 200, .alias = "search-max-expansions",
      .remedy = NOT_LOWER},
     {"search-min-prefix", SETTING_INTEGER, "1", 1, 2, .remedy = "synod accepts every prefix"},
-    {"search-timeout", SETTING_INTEGER, "5000", 500, .zero_is_unlimited = true,
+    {"search-timeout", SETTING_INTEGER, "5000", 500, .unit_us = SETTING_MS,
+     .zero_is_unlimited = true,
      .remedy =
          "a search fails after 5 s of CPU time in one group, or at its own TIMEOUT, and never "
          "returns a part of its result"},
     {"search-on-timeout", SETTING_CHOICE, "fail", .choices = fail_only,
      .remedy = "a search never returns a part of its result"},
     {"search-default-dialect", SETTING_INTEGER, "1", 1, 1, .remedy = "add DIALECT to each query"},
-    {"search-cursor-max-idle", SETTING_INTEGER, "300000", 300000, 300000,
+    {"search-cursor-max-idle", SETTING_INTEGER, "300000", 300000, 300000, .unit_us = SETTING_MS,
      .remedy = "MAXIDLE can shorten a cursor's life"},
     /* Tuning of RediSearch's own structures and threads. */
     {"search-max-doctablesize", SETTING_INTEGER, "1000000", 1},

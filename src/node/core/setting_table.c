@@ -30,6 +30,7 @@ const struct setting setting_table[SETTING_COUNT] = {
                  "only once, after its upload."},
     [SETTING_BACKUP_FULL_INTERVAL_S] =
         {"backup-full-interval-seconds", SETTING_INTEGER, "86400", 0, INT32_MAX,
+         .unit_us = SETTING_SECONDS,
          .help = "The time between the starts of two full backups; 0 means only on request and "
                  "after a gap."},
     [SETTING_BACKUP_LOG_LIMIT] =
@@ -37,16 +38,16 @@ const struct setting setting_table[SETTING_COUNT] = {
          .help = "The most bytes of WAL that a node keeps for entries that are not in the backup "
                  "yet. Beyond it, the backup has a gap and a new full backup starts."},
     [SETTING_BACKUP_POINT_INTERVAL_MS] =
-        {"backup-point-interval-ms", SETTING_INTEGER, "1000", 10, 3600000,
+        {"backup-point-interval-ms", SETTING_INTEGER, "1000", 10, 3600000, .unit_us = SETTING_MS,
          .bound = SETTING_AT_MOST_OWN,
          .help = "The time between two uploads of the log to the backup target."},
     [SETTING_BACKUP_RETENTION_S] =
         {"backup-retention-seconds", SETTING_INTEGER, "604800", 0, INT32_MAX,
-         .bound = SETTING_AT_LEAST_OWN_OR_ZERO,
+         .unit_us = SETTING_SECONDS, .bound = SETTING_AT_LEAST_OWN_OR_ZERO,
          .help = "The time before the newest restore point for which restore points are kept; 0 "
                  "keeps all."},
     [SETTING_BEGIN_TIMEOUT_MS_MAX] =
-        {"begin-timeout-max", SETTING_INTEGER, "3600000", 1, 3600000,
+        {"begin-timeout-max", SETTING_INTEGER, "3600000", 1, 3600000, .unit_us = SETTING_MS,
          .help = "The longest timeout that BEGIN may request, in milliseconds."},
     [SETTING_CLIENTS_MAX] = {"maxclients", SETTING_INTEGER, "10000", 1, UINT32_MAX,
                              .help = "The most client connections of each node. A node's limit on "
@@ -63,6 +64,7 @@ const struct setting setting_table[SETTING_COUNT] = {
              "those of a node with --redirect moved."},
     [SETTING_DELETED_DATA_AGE_S] =
         {"deleted-data-max-age-seconds", SETTING_INTEGER, "2592000", 0, INT32_MAX,
+         .unit_us = SETTING_SECONDS,
          .help = "The time after which deleted data must be gone from the disks of all nodes. They "
                  "rewrite their data after three quarters of it. With 0, only `synod erase` and "
                  "BGREWRITEAOF start that work."},
@@ -70,6 +72,7 @@ const struct setting setting_table[SETTING_COUNT] = {
                         .help = "The classes of keyspace events to publish, with the same letters "
                                 "as in Redis."},
     [SETTING_IDLE_TIMEOUT_S] = {"timeout", SETTING_INTEGER, "0", 0, INT32_MAX,
+                                .unit_us = SETTING_SECONDS,
                                 .help = "The idle time in seconds after which a client is "
                                         "disconnected; 0 means never."},
     [SETTING_LARGE_REPLY_BYTES] =
@@ -86,7 +89,7 @@ const struct setting setting_table[SETTING_COUNT] = {
         {"commandlog-large-request-max-len", SETTING_INTEGER, "128", 0, COMMAND_LOG_ENTRIES,
          .capped = true, .help = "The most entries in each node's large-request COMMANDLOG."},
     [SETTING_LFU_DECAY_TIME] =
-        {"lfu-decay-time", SETTING_INTEGER, "1", 0, INT32_MAX,
+        {"lfu-decay-time", SETTING_INTEGER, "1", 0, INT32_MAX, .unit_us = SETTING_MINUTES,
          .help = "The idle minutes after which a key's LFU counter falls by one; 0 means never."},
     [SETTING_LFU_LOG_FACTOR] =
         {"lfu-log-factor", SETTING_INTEGER, "10", 0, INT32_MAX,
@@ -126,14 +129,14 @@ const struct setting setting_table[SETTING_COUNT] = {
                            .help = "How a leader confirms its leadership for a read. See "
                                    "--read-mode."},
     [SETTING_SCRIPT_TIME_MS] = {"busy-reply-threshold", SETTING_INTEGER, "5000", 1, 600000,
-                                .alias = "lua-time-limit",
+                                .unit_us = SETTING_MS, .alias = "lua-time-limit",
                                 .help = "The limit on the CPU time of a script, in milliseconds. "
                                         "Its deadline is twice as long, and at least 10 s."},
     [SETTING_SLOWLOG_ENTRIES] = {"slowlog-max-len", SETTING_INTEGER, "128", 0, COMMAND_LOG_ENTRIES,
                                  .alias = "commandlog-slow-execution-max-len", .capped = true,
                                  .help = "The most entries in each node's SLOWLOG."},
     [SETTING_SLOWLOG_MICROS] = {"slowlog-log-slower-than", SETTING_INTEGER, "10000", -1,
-                                .alias = "commandlog-execution-slower-than",
+                                .unit_us = SETTING_US, .alias = "commandlog-execution-slower-than",
                                 .help = "The duration in microseconds from which a command enters "
                                         "SLOWLOG; -1 disables the log."},
     [SETTING_TOKEN_BYTES_MAX] = {"token-max-bytes", SETTING_SIZE, "0", .cluster_only = true,
@@ -221,6 +224,26 @@ static bool parse_size(struct bytes text, int64_t *number)
            !__builtin_mul_overflow((int64_t)count, decimal, number);
 }
 
+/* Accepts a number in the setting's own unit, or a duration that is a multiple of that unit. */
+static bool parse_integer(const struct setting *s, struct bytes text, int64_t *number,
+                          struct buf *why)
+{
+    char copy[QUANTITY_TEXT_SIZE] = "", error[QUANTITY_ERROR_SIZE];
+    uint64_t ms;
+    int64_t us;
+    if (bytes_to_i64(text, number)) return true;
+    if (!s->unit_us) return FAIL("argument couldn't be parsed into an integer");
+    if (text.size && text.size < sizeof copy && !memchr(text.data, 0, text.size))
+        memcpy(copy, text.data, text.size);
+    if (!quantity_parse(copy, QUANTITY_MILLISECONDS, &ms, error) ||
+        __builtin_mul_overflow(ms, 1000, &us))
+        return FAIL(
+            "argument couldn't be parsed into an integer, or a duration such as 90s or 24h");
+    *number = us / s->unit_us;
+    return us % s->unit_us == 0 || FAIL("argument must be a whole number of %s",
+                                        s->unit_us == SETTING_MINUTES ? "minutes" : "seconds");
+}
+
 static bool check_range(const struct setting *s, int64_t *number, struct buf *why)
 {
     int64_t max = s->max ? s->max : INT64_MAX;
@@ -269,9 +292,7 @@ bool setting_parse(const struct setting *s, struct bytes text, int64_t *number, 
     *number = is_auto ? SETTING_AUTO : 0;
     if (is_auto) return true;
     switch (s->kind) {
-    case SETTING_INTEGER:
-        if (!bytes_to_i64(text, number)) return FAIL("argument couldn't be parsed into an integer");
-        return check_range(s, number, why);
+    case SETTING_INTEGER: return parse_integer(s, text, number, why) && check_range(s, number, why);
     case SETTING_SIZE:
         if (!parse_size(text, number)) return FAIL("argument must be a memory value");
         return check_range(s, number, why);

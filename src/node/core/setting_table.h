@@ -93,6 +93,12 @@ enum setting_bound {
 
 #define SETTING_AUTO (-1)
 
+/* Values of setting.unit_us. */
+#define SETTING_US      1
+#define SETTING_MS      1000
+#define SETTING_SECONDS 1000000
+#define SETTING_MINUTES 60000000
+
 struct setting {
     const char *name;
     enum setting_kind kind;
@@ -100,6 +106,7 @@ struct setting {
     int64_t min, max;           /* a max of 0 selects the largest value that the kind allows */
     const char *const *choices; /* ends with NULL */
     const char *alias;          /* another name, or NULL */
+    uint32_t unit_us;           /* for a duration, which may also be written as 24h; otherwise 0 */
     bool capped;                /* a number above `max` is lowered to it instead of refused */
     bool has_auto;              /* a number may also be `auto`, which is SETTING_AUTO */
     bool has_unlimited;         /* a number may also be -1, which lifts a limit altogether */
