@@ -131,6 +131,10 @@ TEST(each_connection_sees_either_a_single_server_or_a_cluster)
     client_check(plain, "ACL SETUSER shop on nopass +@all", "+OK\r\n");
     client_check(sharded, "AUTH shop x", "+OK\r\n");
     expect_identity(sharded, false, false);
+    assert_true(reply_has(plain, "CONFIG SET cluster-clients \"shop shpo\"", "no user 'shpo'"));
+    assert_true(reply_has(plain, "CONFIG SET cluster-clients \"yes shop\"", "no user 'yes'"));
+    expect_identity(sharded, false, false);
+    client_check(plain, "ACL SETUSER defaults", "+OK\r\n");
     client_check(plain, "CONFIG SET cluster-clients \"defaults shop\"", "+OK\r\n");
     expect_identity(sharded, true, true);
     expect_identity(plain, false, false);

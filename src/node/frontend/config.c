@@ -421,6 +421,21 @@ static bool check_agreed_names(struct change *c, struct bytes words)
     return true;
 }
 
+/* A misspelled name would silently leave its application with a single server. */
+static bool check_user_names(const struct node *n, struct change *c, struct bytes words)
+{
+    if (bytes_equal_nocase(words, "yes") || bytes_equal_nocase(words, "no") ||
+        bytes_equal_nocase(words, "auto"))
+        return true;
+    for (struct bytes word; (word = setting_next_word(&words)).size;) {
+        if (users_find(n->access.users, word)) continue;
+        buf_printf(&c->why, "there is no user '%.*s'; create it first, or use yes, no or auto",
+                   shown_size(word), (const char *)word.data);
+        return false;
+    }
+    return true;
+}
+
 static bool add_cluster_version(struct node *n, struct change *c, const struct bytes *pair)
 {
     int64_t version;
@@ -445,6 +460,8 @@ static bool add_setting(struct node *n, struct change *c, const struct setting_k
         clients > setting_clients_limit(n))
         return refuse(c, "this node's limit on open files is too low for that many clients");
     if (key->row == &setting_table[SETTING_AGREED_CHANGE] && !check_agreed_names(c, value))
+        return false;
+    if (key->row == &setting_table[SETTING_CLUSTER_CLIENTS] && !check_user_names(n, c, value))
         return false;
     const struct bytes *own = settings_violated_bound(n, bytes_str(key->name), value);
     if (own) {
