@@ -38,26 +38,37 @@ static bool may_delete(const struct user *u, struct bytes key)
            !user_check_command(u, command_named("unlink"), &a, 0).kind;
 }
 
+/* An index without a prefix has all hashes or documents of the database. */
+static bool may_delete_all(const struct user *u, const struct schema *s)
+{
+    const struct cmd_args a = {(struct bytes[]){BYTES("delmatch"), BYTES("*")}, 2};
+    for (struct reader r = reader_of(s->prefixes); reader_remaining(&r);)
+        if (!reader_blob(&r).size)
+            return !user_check_command(u, command_named("delmatch"), &a, 0).kind;
+    return true;
+}
+
 bool catalog_permits(struct view *v, const struct cmd_args *a, const struct schema *s,
                      enum catalog_access access, struct reply *out)
 {
     if (!v->user) return true;
     const struct command *c = command_find(a, NULL);
     struct bytes prefix = BYTES("");
-    bool covered = false;
+    const char *missing = NULL;
     for (uint32_t i = 0; i < v->user->selectors; i++) {
         struct user one = {.selector = &v->user->selector[i], .selectors = 1};
         if (user_check_command(&one, c, a, 0).kind) continue;
         if (!covers_prefixes(&one, s, access ? ACL_ACCESS_READ_WRITE : ACL_ACCESS_READ, &prefix))
             continue;
-        if (access != CATALOG_DELETES || may_delete(&one, prefix)) return true;
-        covered = true;
+        if (access != CATALOG_DELETES) return true;
+        missing = !may_delete(&one, prefix) ? "del" : !may_delete_all(&one, s) ? "delmatch" : NULL;
+        if (!missing) return true;
     }
-    if (out && covered)
+    if (out && missing)
         reply_failf(out, FAILURE_NOPERM,
-                    "User %s has no permissions to run the 'del' command, which deleting "
-                    "an index's documents needs",
-                    v->user->name);
+                    "User %s has no permissions to run the '%s' command, which deleting "
+                    "this index's documents needs",
+                    v->user->name, missing);
     else if (out)
         reply_failf(out, FAILURE_NOPERM,
                     "User %s has no permissions to %s all keys of the index; it needs a key "

@@ -15,8 +15,8 @@ struct schema *catalog_open(struct view *v, struct bytes name, uint32_t *id);
 
 enum catalog_access { CATALOG_READS, CATALOG_WRITES, CATALOG_DELETES };
 /* Returns true if one selector of v->user allows the command `a`, and this access to every key that
- * begins with one of the index's prefixes. CATALOG_DELETES needs DEL or UNLINK as well as
- * CATALOG_WRITES. Otherwise writes a NOPERM error, unless `out` is NULL. */
+ * begins with one of the index's prefixes. CATALOG_DELETES needs DEL or UNLINK, DELMATCH for an
+ * empty prefix, and CATALOG_WRITES. Otherwise writes a NOPERM error, unless `out` is NULL. */
 bool catalog_permits(struct view *v, const struct cmd_args *a, const struct schema *s,
                      enum catalog_access access, struct reply *out);
 

@@ -1165,6 +1165,23 @@ TEST(dd_needs_the_right_to_delete_the_keys)
     tear_down(&f);
 }
 
+TEST(dd_of_an_index_over_all_keys_needs_delmatch)
+{
+    struct fixture f;
+    set_up(&f, 1, 1, 0);
+    client_check(f.k, CREATE, OK);
+    client_check(f.k, "FT.CREATE all SCHEMA t TAG", OK);
+    add_documents(&f, "d:", 1);
+    client_check(f.k, "ACL SETUSER u on >secret +@all -delmatch ~*", OK);
+    client_check(f.k, "AUTH u secret", OK);
+    expect_reply(&f, "FT.DROPINDEX all DD", "'delmatch'");
+    expect_reply(&f, "EVAL \"return redis.call('ft.drop', 'all')\" 0", "'delmatch'");
+    client_check(f.k, "EXISTS d:0", ":1\r\n");
+    client_check(f.k, "FT.DROPINDEX all", OK);
+    client_check(f.k, "FT.DROPINDEX ix DD", OK);
+    tear_down(&f);
+}
+
 /* ---- FT.ALTER and aliases ---- */
 
 /* A page has one key, so the new index takes longer than a dropped one is kept. */
