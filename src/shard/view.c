@@ -93,7 +93,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     buf_clear(&v->effects);
     v->overwritten = v->added = 0;
     writes_clear(v);
-    v->cleared_dbs = 0;
+    v->cleared_dbs = v->swapped_dbs = 0;
     v->structural = v->missed = v->miss.touch_denied = false;
     v->refused = VIEW_ALLOWED;
     v->effects_max = v->group_effects_max = SIZE_MAX;

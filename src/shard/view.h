@@ -396,6 +396,7 @@ struct view {
     size_t added;
     struct view_writes writes;
     uint64_t cleared_dbs; /* The bit set of the databases whose source rows view_clear hides. */
+    uint64_t swapped_dbs; /* The bit set of the databases whose keys SWAPDB has moved. */
     bool structural; /* The effects are a split, seal or merge, so nothing else may be written. */
 
     bool missed;

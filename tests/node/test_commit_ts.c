@@ -228,3 +228,34 @@ TEST(a_loop_of_flushes_neither_floods_the_events_nor_hides_other_flushes)
     assert_non_null(strstr(event_log_get(n, event_log_last_id(n))->text, "FLUSHALL;"));
     cluster_deinit(&c);
 }
+
+static const char *last_event(const struct node *n)
+{
+    return event_log_get(n, event_log_last_id(n))->text;
+}
+
+TEST(swaps_and_deletions_by_pattern_are_recorded_and_routine_ones_hide_no_other)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 2, 1);
+    const struct node *n = c.member[0].node;
+    struct client *k = client_open(&c, 0);
+    client_check(k, "SET a 1", "+OK\r\n");
+    cluster_run(&c, 2000);
+    uint64_t before = event_log_last_id(n);
+    client_check(k, "DELMATCH absent*", ":0\r\n");
+    client_check(k, "SWAPDB 2 3", "+OK\r\n");
+    assert_int_equal(event_log_last_id(n), before);
+    for (int i = 0; i < 50; i++) {
+        client_check(k, "SET cache:1 1", "+OK\r\n");
+        client_check(k, "DELMATCH cache:*", ":1\r\n");
+    }
+    assert_in_range(event_log_last_id(n) - before, 10, 12);
+    assert_non_null(strstr(last_event(n), "DELMATCH of a prefix in database 0; the restore point"));
+    client_check(k, "SWAPDB 4 0", "+OK\r\n");
+    assert_non_null(strstr(last_event(n), "SWAPDB of databases 0,4; the restore point"));
+    client_check(k, "SET a 1", "+OK\r\n");
+    client_check(k, "DELMATCH *", ":1\r\n");
+    assert_non_null(strstr(last_event(n), "DELMATCH in database 0; the restore point"));
+    cluster_deinit(&c);
+}

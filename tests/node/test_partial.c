@@ -1,6 +1,7 @@
 /* Commands that work group by group: only UNKNOWN may report a failure after a change (G5). Each
  * group has one replica, so some groups are down while the second node is. */
 #include "cluster.h"
+#include "node/core/event_log.h"
 #include "node/replica/replica.h"
 
 #define OK   "+OK\r\n"
@@ -43,14 +44,28 @@ static void expect_error(struct client *k, const char *line, const char *start)
 
 TEST(a_command_that_reaches_only_some_groups_replies_unknown)
 {
-    static const char *const lines[] = {"DELMATCH *", "SYNOD FOLLOW START"};
-    for (size_t i = 0; i < sizeof lines / sizeof *lines; i++) {
-        struct cluster c;
-        struct client *k = begin(&c);
-        stop_second_node(&c);
-        expect_error(k, lines[i], "-UNKNOWN");
-        cluster_deinit(&c);
-    }
+    struct cluster c;
+    struct client *k = begin(&c);
+    stop_second_node(&c);
+    expect_error(k, "SYNOD FOLLOW START", "-UNKNOWN");
+    cluster_deinit(&c);
+}
+
+TEST(delmatch_deletes_nothing_if_a_group_is_down_and_replies_unknown_if_one_fails_later)
+{
+    struct cluster c;
+    struct client *k = begin(&c);
+    stop_second_node(&c);
+    expect_error(k, "DELMATCH *", "-CLUSTERDOWN");
+    start_second_node(&c);
+    client_check(k, "DBSIZE", ":32\r\n");
+    uint64_t before = event_log_last_id(c.member[0].node);
+    client_sendf(k, "DELMATCH *");
+    while (event_log_last_id(c.member[0].node) == before) cluster_run(&c, 1);
+    stop_second_node(&c);
+    cluster_run(&c, 15000);
+    assert_true(bytes_starts_with(buf_bytes(&k->got), "-UNKNOWN"));
+    cluster_deinit(&c);
 }
 
 TEST(an_incomplete_change_of_a_feed_replies_unknown_and_a_rejected_one_never_happens)

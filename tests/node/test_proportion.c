@@ -379,6 +379,7 @@ static void put_snapshot_request(struct fixture *f, const struct sample *s, size
     memcpy(out->data + id_at, id, strlen(SNAPSHOT_ID));
     snprintf(line, sizeof line, "SNAPSHOT SCAN %.16s 0-8191 0 COUNT 1", id);
     must(k, line);
+    run_for(f, 500); /* for a flush that the snapshot has started */
     disconnect(f, k);
 }
 

@@ -154,6 +154,25 @@ def the_recorded_point_of_any_flush_has_the_writes_just_before_it(env):
 
 
 @scenario(limit=180, backends=ONE)
+def the_recorded_point_of_a_swap_or_a_deletion_by_pattern_has_the_writes_just_before_it(env):
+    mistakes = [[("DELMATCH", "*")], [("SWAPDB", 0, 2)], [("MULTI",), ("SWAPDB", 0, 3), ("EXEC",)], [("DELMATCH", "k*")]]
+    c = env.cluster(groups=16, log_mib=8)
+    for n in c.nodes:
+        n.extra += ("--backup-target", f"{env.dir}/backup")
+    n, keys = c.up().nodes[0], [f"k{i}" for i in range(20)]
+    until(60, "the first restore point exists", lambda: last_point_ms(n))
+    for i, mistake in enumerate(mistakes * 2):
+        with c.nodes[i % 3].conn() as conn, c.nodes[(i + 1) % 3].conn() as other:
+            other.pipeline([("SET", key, i) for key in keys])
+            conn.pipeline(mistake)
+    with n.conn() as conn:
+        conn.do("SELECT", 1)
+        for i, ms in enumerate(recorded_points(env, n, 8)):
+            restore(env, n, ms, n, "--db", "0", "--into-db", "1", "--replace")
+            expect(conn.do("MGET", *keys) == [b"%d" % i] * len(keys), "mistake", i, conn.do("MGET", *keys))
+
+
+@scenario(limit=180, backends=ONE)
 def the_runbook_undoes_a_flush_with_tls_a_password_and_an_encrypted_backup(env):
     ca, key, c = Authority(env), pathlib.Path(env.dir, "master.key"), env.cluster(nodes=1, groups=1, log_mib=8)
     key.touch(0o600)

@@ -20,7 +20,7 @@ struct flush_limits {
 struct event_log {
     uint64_t count; /* all events so far; this is also the id of the latest */
     struct logged_event entry[EVENT_LOG_ENTRIES];
-    struct flush_limits flush_events, flush_lines;
+    struct flush_limits flush_events[2], flush_lines[2]; /* [1] is for FLUSH_PREFIX_MATCH */
 };
 
 static struct event_log *log_of(struct node *n)
@@ -68,10 +68,14 @@ static void describe_flush(const struct flush_event *f, struct buf *out)
 {
     char date[32];
     struct tm t = {0};
-    if (f->dbs == UINT64_MAX) {
+    static const char *const names[] = {[FLUSH_CLEAR] = "FLUSHDB of database",
+                                        [FLUSH_SWAP] = "SWAPDB of databases",
+                                        [FLUSH_ANY_MATCH] = "DELMATCH in database",
+                                        [FLUSH_PREFIX_MATCH] = "DELMATCH of a prefix in database"};
+    if (f->kind == FLUSH_CLEAR && f->dbs == UINT64_MAX) {
         buf_printf(out, "FLUSHALL");
     } else {
-        buf_printf(out, "FLUSHDB of database %d", __builtin_ctzll(f->dbs));
+        buf_printf(out, "%s %d", names[f->kind], __builtin_ctzll(f->dbs));
         for (uint64_t dbs = f->dbs; dbs &= dbs - 1;) buf_printf(out, ",%d", __builtin_ctzll(dbs));
     }
     (void)gmtime_r(&(time_t){f->point_ms / 1000}, &t);
@@ -80,18 +84,22 @@ static void describe_flush(const struct flush_event *f, struct buf *out)
                f->is_certain ? "" : " (outcome unknown)", date, (int)(f->point_ms % 1000));
 }
 
-void event_log_flush(struct node *n, const struct flush_event *f)
+bool event_log_flush(struct node *n, const struct flush_event *f)
 {
     struct event_log *log = log_of(n);
     SCOPED_BUF text = {0};
     describe_flush(f, &text);
-    if (admits_flush(&log->flush_lines, f, n->now, FLUSH_LINE_EVERY))
+    bool limits = f->kind == FLUSH_PREFIX_MATCH;
+    bool has_line = admits_flush(&log->flush_lines[limits], f, n->now, FLUSH_LINE_EVERY);
+    if (has_line)
         node_log(n, LOG_LEVEL_INFO, "this node ran %.*s%s%s", (int)text.size,
                  (const char *)text.data, f->address ? "; client addr=" : "",
                  f->address ? f->address : "");
     uint64_t every_ns = FLUSH_EVENT_EVERY * (node_is_small(n) ? 6 : 1);
-    if (admits_flush(&log->flush_events, f, n->now, every_ns))
+    bool has_event = admits_flush(&log->flush_events[limits], f, n->now, every_ns);
+    if (has_event)
         event_log_add(n, "flush", -1, -1, "%.*s", (int)text.size, (const char *)text.data);
+    return has_line || has_event;
 }
 
 uint64_t event_log_last_id(const struct node *n)

@@ -32,7 +32,10 @@ void event_log_add(struct node *n, const char *kind, int64_t group, int64_t node
 void node_log_event(struct node *n, enum log_level level, const char *kind, const char *format, ...)
     __attribute__((format(printf, 4, 5)));
 
+/* A command that can destroy the contents of a database. */
 struct flush_event {
+    /* DELMATCH has two kinds, because applications often delete the keys with some prefix. */
+    enum { FLUSH_CLEAR, FLUSH_SWAP, FLUSH_ANY_MATCH, FLUSH_PREFIX_MATCH } kind;
     uint64_t dbs;        /* a bit set of the databases; UINT64_MAX for FLUSHALL */
     int64_t point_ms;    /* the restore point just before the flush */
     bool is_certain;     /* otherwise the outcome is unknown */
@@ -41,8 +44,9 @@ struct flush_event {
 };
 
 /* Records a flush as an event and in the server log. Each database and each user has its own rate
- * limit, so that a tenant can neither displace other events nor hide another database's flush. */
-void event_log_flush(struct node *n, const struct flush_event *f);
+ * limit, so that a tenant can neither displace other events nor hide another database's flush.
+ * FLUSH_PREFIX_MATCH has limits apart from the others. Returns false if nothing was recorded. */
+bool event_log_flush(struct node *n, const struct flush_event *f);
 /* Returns the id of the latest event, or 0. */
 uint64_t event_log_last_id(const struct node *n);
 /* Returns one of the latest EVENT_LOG_ENTRIES events. It is valid until the next one is added. */

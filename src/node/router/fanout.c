@@ -7,7 +7,9 @@
 #include "node/router/request.h"
 #include "base/assert.h"
 #include "base/mem.h"
+#include "node/core/event_log.h"
 #include "redis/command/scan.h"
+#include "shard/entry.h"
 
 #include <stdio.h>
 
@@ -197,17 +199,49 @@ static void delete_scan(struct request *p)
     delete_send(p, "scan", v, 6, (uint16_t)(p->fanout.cursor >> SCAN_HASH_BITS));
 }
 
+/* The groups' replies raise this node's commit clock to every write that was acknowledged. */
 static void delete_begin(struct request *p)
 {
-    p->fanout.deletes = true;
+    p->fanout.deletes = p->fanout.surveys = true;
     buf_clear(&p->reply);
+    SLOT_RANGE_FOR_EACH (range, p->node, 0, SLOT_COUNT) {
+        char cursor[REPLY_I64_MAX];
+        size_t size = reply_format_i64(cursor, (int64_t)range.lo << SCAN_HASH_BITS);
+        struct bytes v[] = {{0},       bytes_of(cursor, size), BYTES("MATCH"),
+                            BYTES(""), BYTES("COUNT"),         BYTES("1")};
+        delete_send(p, "scan", v, 6, range.lo);
+    }
+}
+
+static void delete_continue(struct request *p)
+{
+    p->fanout.surveys = false;
     delete_scan(p);
+}
+
+/* Records the restore point before the first deletion, and moves the commit clock past it. The
+ * limits of the event log keep a loop of commands from driving that clock ahead. */
+static void delete_record(struct request *p)
+{
+    struct node *n = p->node;
+    struct bytes pattern = p->args.v[1];
+    bool has_prefix = pattern.size && !memchr("*?[", pattern.data[0], 3);
+    struct flush_event e = {has_prefix ? FLUSH_PREFIX_MATCH : FLUSH_ANY_MATCH,
+                            1ull << p->caller.db,
+                            commit_ts_ms(n->commit_clock.latest),
+                            .is_certain = true,
+                            .user_id = p->caller.user_id,
+                            .address = p->client && p->client->conn ? p->client->conn->peer : NULL};
+    p->fanout.recorded = true;
+    if (event_log_flush(n, &e))
+        commit_clock_observe(&n->commit_clock, commit_ts_first(e.point_ms + 1), n->now);
 }
 
 /* Handles the reply to a SCAN, or to the UNLINK of its keys. */
 static void delete_add(struct request *p, struct parsed_reply got)
 {
     struct parsed_reply cursor, examined, keys, key;
+    if (p->fanout.surveys) return;
     if (got.type == REPLY_TYPE_INTEGER) {
         p->fanout.sum += got.number;
     } else if (reply_parse_next(&got, &cursor) && reply_parse_next(&got, &examined) &&
@@ -216,6 +250,7 @@ static void delete_add(struct request *p, struct parsed_reply got)
         uint32_t count = 1;
         p->fanout.cursor = (uint64_t)cursor.number;
         while (reply_parse_next(&keys, &key)) v[count++] = key.bytes;
+        if (count > 1 && !p->fanout.recorded) delete_record(p);
         if (count > 1) delete_send(p, "unlink", v, count, node_slot(p->node, v[1]));
         mem_free(v);
     }
@@ -346,8 +381,9 @@ void fanout_child_done(struct request *parent, struct request *child)
     else if (parent->command->fanout == CMD_FANOUT_CURSOR && !parent->fanout.failed &&
              parent->fanout.items && parent->fanout.cursor)
         scan_next(parent);
-    else if (parent->fanout.deletes && !parent->fanout.failed && parent->fanout.cursor)
-        delete_scan(parent);
+    else if (parent->fanout.deletes && !parent->fanout.failed &&
+             (parent->fanout.cursor || parent->fanout.surveys))
+        delete_continue(parent);
     else
         parent_finish(parent);
 }

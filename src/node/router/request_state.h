@@ -124,6 +124,8 @@ struct request_order {
 struct request_fanout {
     bool failed;   /* the reply is final */
     bool deletes;  /* it deletes keys page by page */
+    bool surveys;  /* before that, it contacts each group to find a restore point */
+    bool recorded; /* its deletions are in the event log */
     bool overlaps; /* a merge has made the children's ranges overlap, so the read starts again */
     uint32_t children;
     int64_t sum;

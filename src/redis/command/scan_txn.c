@@ -493,6 +493,7 @@ static void swap(struct found *f, const struct cmd_args *a, struct reply *out)
     if (f->count > SWAP_MAX) return reply_failf(out, FAILURE_LIMIT, TEXT_SWAP_SIZE);
     lock_found(f, db);
     exchange(f, db, in_first);
+    if (f->count) v->swapped_dbs |= 1ull << db[0] | 1ull << db[1];
     buf_clear(&v->event_facts); /* as in Redis, a swap emits no keyspace notifications */
     reply_ok(out);
 }

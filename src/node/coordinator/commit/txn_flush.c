@@ -1,5 +1,5 @@
-/* Gives each FLUSHALL and FLUSHDB a restore point that has all earlier writes but not the flush
- * (docs/internals/commit-timestamps.md#the-restore-point-of-a-flush). */
+/* Gives each FLUSHALL, FLUSHDB and SWAPDB a restore point that has all earlier writes, but not its
+ * own (docs/internals/commit-timestamps.md#the-restore-point-of-a-flush). */
 #include "node/coordinator/commit/txn_commit.h"
 #include "node/core/event_log.h"
 #include "redis/command/follow.h"
@@ -7,8 +7,9 @@
 
 void transaction_note_flush(struct transaction *t, const struct view *v)
 {
-    if (!v->cleared_dbs || t->r->caller.follow_epoch == FOLLOW_STANDBY) return;
-    t->flush = (struct txn_flush){v->cleared_dbs, commit_ts_ms(t->node->commit_clock.latest)};
+    if (!(v->cleared_dbs | v->swapped_dbs) || t->r->caller.follow_epoch == FOLLOW_STANDBY) return;
+    t->flush = (struct txn_flush){v->cleared_dbs, v->swapped_dbs,
+                                  commit_ts_ms(t->node->commit_clock.latest)};
 }
 
 /* Skipping to the next millisecond would let a loop of flushes drive the clock ahead. */
@@ -24,11 +25,16 @@ bool transaction_pass_restore_point(struct transaction *t)
 
 void transaction_record_flush(const struct transaction *t, uint8_t outcome)
 {
-    if (!t->flush.dbs || outcome == TXN_ABORTED) return;
+    if (!(t->flush.flushed_dbs | t->flush.swapped_dbs) || outcome == TXN_ABORTED) return;
     const struct client *c = t->r->client;
-    event_log_flush(t->node, &(struct flush_event){.dbs = t->flush.dbs,
-                                                   .point_ms = t->flush.point_ms,
-                                                   .is_certain = outcome == TXN_COMMITTED,
-                                                   .user_id = t->r->caller.user_id,
-                                                   .address = c && c->conn ? c->conn->peer : NULL});
+    struct flush_event e = {FLUSH_CLEAR,
+                            t->flush.flushed_dbs,
+                            t->flush.point_ms,
+                            .is_certain = outcome == TXN_COMMITTED,
+                            .user_id = t->r->caller.user_id,
+                            .address = c && c->conn ? c->conn->peer : NULL};
+    if (e.dbs) (void)event_log_flush(t->node, &e);
+    e.kind = FLUSH_SWAP;
+    e.dbs = t->flush.swapped_dbs;
+    if (e.dbs) (void)event_log_flush(t->node, &e);
 }

@@ -120,10 +120,10 @@ struct txn_publishing {
     bool overtaken;      /* recovery has committed the transaction and released some of its locks */
 };
 
-/* The flushes that a transaction commits (txn_flush.c). All zeroes mean none. */
+/* The flushes and swaps that a transaction commits (txn_flush.c). All zeroes mean none. */
 struct txn_flush {
-    uint64_t dbs;     /* a bit set of their databases */
-    int64_t point_ms; /* the restore point just before the transaction */
+    uint64_t flushed_dbs, swapped_dbs; /* bit sets */
+    int64_t point_ms;                  /* the restore point just before the transaction */
 };
 
 /* How commit/ reports the progress of an attempt. Each callback may end the attempt. */
