@@ -303,6 +303,23 @@ def the_chart_guards_against_accidents(env):
         r.lose_volumes(0, 1, 2)
         until(60, "the first seed refuses to bootstrap", lambda: "--bootstrap no forbids" in r.pod(0).log_text())
         expect(r.get(0, "/readyz")[0] == 503)
+    with r.step("a new installation with empty volumes, with none, and on purpose"):
+        def uninstall():
+            r.kube.tool("helm", "uninstall", NAME)
+            r.kubectl("delete", "job", "--all")  # hooks that have failed
+            until(120, "the pods are gone", lambda: not api(r.kube.core + "/pods")["items"], 0.5)
+
+        install = ("helm", "install", NAME, CHART, "--values=values.json", "--set=hooks.waitSeconds=2")
+        uninstall()
+        old = r.pod(0)
+        expect(r.kube.tool(*install, check=False).returncode)
+        until(60, "the first seed refuses to bootstrap", lambda: r.pod(0) is not old and "--bootstrap no forbids" in r.pod(0).log_text())
+        uninstall()
+        r.kubectl("delete", "pvc", "-l", f"app.kubernetes.io/instance={NAME}")
+        expect("its volumes are missing" in r.kube.tool(*install, check=False).stderr)
+        r.kubectl("delete", "pvc,secret", "-l", f"app.kubernetes.io/instance={NAME}")
+        r.install()
+        r.settle(3)
 
 
 @scenario(limit=400, backends=("epoll",), real_timers=True)

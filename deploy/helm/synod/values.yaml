@@ -18,8 +18,8 @@ scaleGuard: true
 # number of copies of each key, and the lowest value of `replicas`. It cannot be changed later.
 seeds: 3
 
-# Whether `helm install` may create a new cluster. The permission ends with the installation. Set it
-# to false when you install over existing volumes.
+# Whether `helm install` may create a new cluster. The permission ends with the first installation
+# under a name, unless you restore a backup or delete the Secret NAME-installed.
 bootstrap: true
 
 # More server options, by their names without the dashes, such as `maxclients: 20000`.

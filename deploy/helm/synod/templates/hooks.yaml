@@ -37,6 +37,33 @@ data:
   SYNOD_BOOTSTRAP: "no"
 {{- end }}
 
+{{- /* The Secret NAME-installed remembers that a cluster has existed, so that a repeated
+installation without the volumes cannot form an empty one. Like the volumes, it outlives the release.
+It holds no secret, but so it is deleted with the passwords when the operator gives the data up. */}}
+{{- if and .Release.IsInstall (not (.Values.restore).to) (lookup "v1" "Secret" .Release.Namespace (printf "%s-installed" $name)) }}
+{{- $volumes := 0 }}
+{{- range until (int .Values.replicas) }}
+{{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $name .) }}
+{{- $volumes = add1 $volumes }}
+{{- end }}
+{{- end }}
+{{- if not $volumes }}
+{{- fail (printf "a cluster has existed under this name, but its volumes are missing; bring them back, or set restore.to; to start an empty cluster, run `kubectl delete secret %s-installed`" $name) }}
+{{- end }}
+{{- end }}
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $name }}-installed
+  labels: {{- include "synod.labels" . | nindent 4 }}
+  annotations:
+    helm.sh/hook: post-install,post-upgrade
+    helm.sh/hook-weight: "1"
+    helm.sh/hook-delete-policy: before-hook-creation
+stringData:
+  SYNOD_BOOTSTRAP: "no"
+
 {{- /* Before an upgrade, drain the nodes whose pods it deletes. A preStop hook cannot do this,
 because it cannot tell a scale-down from a restart. All drains start before the first wait, so that
 few replicas move to another departing node. */}}

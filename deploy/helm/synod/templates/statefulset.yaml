@@ -102,6 +102,10 @@ spec:
             - configMapRef: {name: {{ $name }}}
             # Overrides SYNOD_BOOTSTRAP, and exists only during the installation (hooks.yaml).
             - configMapRef: {name: {{ $name }}-bootstrap, optional: true}
+            {{- if not (.Values.restore).to }}
+            # Overrides it again once a cluster has existed under this name.
+            - secretRef: {name: {{ $name }}-installed, optional: true}
+            {{- end }}
             {{- with (.Values.backup).existingSecret }}
             - secretRef: {name: {{ . | quote }}}
             {{- end }}
