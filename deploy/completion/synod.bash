@@ -4,7 +4,7 @@ _synod_lookup() {
     case $1 in
     'synod' | 'synod help') words_='init check server cluster job lock explain status doctor health log set upgrade node group backup restore standby key erase export completion version help history import link migrate bench ' ;;
     'synod init') words_='' ;;
-    'synod init --') words_='--help --backup-target --backup-s3-endpoint --name --port --add --renew' ;;
+    'synod init --') words_='--help --backup-target --backup-s3-endpoint --name --port --add --renew --replace-ca --retire-ca' ;;
     'synod init --backup-target') words_='' ;;
     'synod init --backup-s3-endpoint') words_='' ;;
     'synod init --name') words_='' ;;
@@ -12,8 +12,9 @@ _synod_lookup() {
     'synod check') words_='' ;;
     'synod check --') words_='--help' ;;
     'synod server') words_='' ;;
-    'synod server --') words_='--help --data --listen --peer --lane-port --sentinel-port --http --http-hosts --announce --zone --seeds --initial-size --bootstrap --witness --hold-cluster-version --no-client-handoff --restored-from-backup --groups --replicas --colocate --capacity --dead-node-timeout --profile --cores --memory --wal-segment-size --databases --scripting --io --io-threads --read-mode --redirect --log-level --log-format --encryption-allow-core-dumps --fault --command-fault --slow-timers --config --backup-target --backup-s3-endpoint --backup-s3-region --backup-s3-profile --dir --bind --port --unixsocket --unixsocketperm --unixsocketgroup --logfile --pidfile --acl-users --enable-debug-command --requirepass --secret-file --other-secret-file --encryption-key-file --encryption-key-command --aclfile --audit-log --user --tls-port --tls-sentinel-port --tls-only --tls-cluster --tls-cert-file --tls-key-file --tls-key-file-pass --tls-ca-cert-file --tls-crl-file --tls-protocols --tls-ciphers --tls-ciphersuites --tls-prefer-server-ciphers --tls-auth-clients --tls-auth-clients-user --protected-mode' ;;
+    'synod server --') words_='--help --data --host-file --listen --peer --lane-port --sentinel-port --http --http-hosts --announce --zone --seeds --initial-size --bootstrap --witness --hold-cluster-version --no-client-handoff --restored-from-backup --groups --replicas --colocate --capacity --dead-node-timeout --profile --cores --memory --wal-segment-size --databases --scripting --io --io-threads --read-mode --redirect --log-level --log-format --encryption-allow-core-dumps --fault --command-fault --slow-timers --config --backup-target --backup-s3-endpoint --backup-s3-region --backup-s3-profile --dir --bind --port --unixsocket --unixsocketperm --unixsocketgroup --logfile --pidfile --acl-users --enable-debug-command --requirepass --secret-file --other-secret-file --encryption-key-file --encryption-key-command --aclfile --audit-log --log-size --user --tls-port --tls-sentinel-port --tls-only --tls-cluster --tls-cert-file --tls-key-file --tls-key-file-pass --tls-ca-cert-file --tls-crl-file --tls-protocols --tls-ciphers --tls-ciphersuites --tls-prefer-server-ciphers --tls-auth-clients --tls-auth-clients-user --protected-mode' ;;
     'synod server --data') words_='' ;;
+    'synod server --host-file') words_='' ;;
     'synod server --listen') words_='' ;;
     'synod server --peer') words_='' ;;
     'synod server --lane-port') words_='' ;;
@@ -67,6 +68,7 @@ _synod_lookup() {
     'synod server --encryption-key-command') words_='' ;;
     'synod server --aclfile') words_='' ;;
     'synod server --audit-log') words_='' ;;
+    'synod server --log-size') words_='' ;;
     'synod server --user') words_='' ;;
     'synod server --tls-port') words_='' ;;
     'synod server --tls-sentinel-port') words_='' ;;
@@ -170,7 +172,7 @@ _synod_lookup() {
     'synod log --encryption-key-file') words_='' ;;
     'synod log --encryption-key-command') words_='' ;;
     'synod set') words_='replicas survive leader-zones dead-node-timeout moves-max groups layout-period split-bytes split-busy-percent acllog-max-len agreed-change backup-check-rate backup-full-interval-seconds backup-log-limit backup-point-interval-ms backup-retention-seconds begin-timeout-max maxclients cluster-clients cluster-enabled deleted-data-max-age-seconds notify-keyspace-events timeout commandlog-reply-larger-than commandlog-large-reply-max-len commandlog-request-larger-than commandlog-large-request-max-len lfu-decay-time lfu-log-factor loglevel maxmemory maxmemory-policy maxmemory-samples migrate-targets ordered-pipelines read-index read-mode busy-reply-threshold slowlog-max-len slowlog-log-slower-than token-max-bytes token-user-max-bytes tracking-table-max-keys growing-keys search-max-search-results search-max-aggregate-results search-max-prefix-expansions search-min-prefix search-timeout search-on-timeout search-default-dialect search-cursor-max-idle search-max-doctablesize search-vss-max-resize search-union-iterator-heap search-workers search-min-operation-workers search-fork-gc-clean-threshold search-fork-gc-retry-interval search-fork-gc-run-interval sentinel-close-clients sentinel-master-names sentinel-replica-role ' ;;
-    'synod set --') words_='--help --at --json' ;;
+    'synod set --') words_='--help --at --json --force' ;;
     'synod set --at') words_='' ;;
     'synod upgrade') words_='status finish' ;;
     'synod upgrade --') words_='--help --at' ;;

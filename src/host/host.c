@@ -272,6 +272,7 @@ void host_free(struct host *h)
     files_stop(h);
     tls_context_free(h->tls);
     tls_context_free(h->psk);
+    tls_revoked_free(h->revoked);
     buf_deinit(&h->plain);
     pthread_mutex_destroy(&h->files_mutex);
     for (unsigned i = 0; i < h->spares; i++) buf_deinit(&h->spare[i]);

@@ -107,6 +107,22 @@ bool host_configure_tls(struct host *h, const struct host_tls *options, char *er
 /* Returns tls_context_expiry_s (host/tls.h) for that configuration, or 0 if there is none. */
 int64_t host_tls_expiry_s(const struct host *h);
 
+/* The hex digits that identify a certificate's public key. A hash of the whole certificate would
+ * not do, because anybody can turn an ECDSA signature into another valid one. */
+#define HOST_KEY_ID_CHARS 32
+
+struct host_tls_facts {
+    char key_id[HOST_KEY_ID_CHARS + 1]; /* of the own certificate */
+    int64_t key_expiry_s;               /* the end of that certificate, in Unix time */
+    bool has_wildcard;                  /* it is meant for several hosts */
+    uint64_t authorities;               /* a hash of the set of trusted certificates */
+};
+/* Describes the configuration, or returns NULL if there is none. The next one frees the result. */
+const struct host_tls_facts *host_tls_facts(const struct host *h);
+/* Replaces the revoked keys with `ids`, whose ids follow each other without separators. Closes the
+ * connections whose other end has authenticated with one of them, and rejects new ones. */
+void host_revoke_keys(struct host *h, struct bytes ids);
+
 /* Enables addresses with the prefix IO_PSK (base/io_psk.h). Outgoing connections use `secret`.
  * Listeners also accept `other_secret`, unless it is empty. Neither is borrowed. Call it at most
  * once. On failure, returns false and writes a message to `error`. */

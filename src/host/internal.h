@@ -248,6 +248,7 @@ struct host {
     uint64_t batch_started_at; /* when batch work was last submitted; 0: never */
     struct tls_context *tls;   /* The fields from here to `plain` belong to tls_conn.c. */
     struct tls_context *psk;   /* for IO_PSK addresses */
+    struct tls_revoked *revoked;
     enum tls_role connect_role;
     struct pool *tls_pool;
     struct list handshaking; /* connections in a TLS handshake, sorted by deadline */

@@ -1,5 +1,6 @@
 #include "host/tls.h"
 #include "base/assert.h"
+#include "base/hash.h"
 #include "base/mem.h"
 
 #include <openssl/err.h>
@@ -25,6 +26,7 @@ struct tls_context {
     struct psk psk[2]; /* outgoing connections use the first */
     unsigned psk_count;
     int64_t expiry_s, crl_expiry_s, crl_due_s; /* the last two are INT64_MAX without a list */
+    struct host_tls_facts facts;
 };
 
 /* Returns the first queued OpenSSL error and clears the queue. The queue is per thread, so a
@@ -141,6 +143,41 @@ static void note_trusted_expiry(struct tls_context *x)
     if (last_s) note_expiry(x, last_s);
 }
 
+static bool read_key_id(const X509 *c, char id[HOST_KEY_ID_CHARS + 1])
+{
+    uint8_t sum[EVP_MAX_MD_SIZE];
+    if (!X509_pubkey_digest(c, EVP_sha256(), sum, NULL)) return false;
+    for (size_t i = 0; i < HOST_KEY_ID_CHARS / 2; i++) snprintf(id + 2 * i, 3, "%02x", sum[i]);
+    return true;
+}
+
+static bool has_wildcard(const X509 *c)
+{
+    GENERAL_NAMES *names = X509_get_ext_d2i(c, NID_subject_alt_name, NULL, NULL);
+    bool found = false;
+    for (int i = 0; i < sk_GENERAL_NAME_num(names); i++) {
+        const GENERAL_NAME *name = sk_GENERAL_NAME_value(names, i);
+        found |= name->type == GEN_DNS && ASN1_STRING_length(name->d.dNSName) > 0 &&
+                 *ASN1_STRING_get0_data(name->d.dNSName) == '*';
+    }
+    GENERAL_NAMES_free(names);
+    return found;
+}
+
+static void note_facts(struct tls_context *x)
+{
+    STACK_OF(X509_OBJECT) *all = X509_STORE_get0_objects(SSL_CTX_get_cert_store(x->ctx));
+    const X509 *own = SSL_CTX_get0_certificate(x->ctx);
+    char id[HOST_KEY_ID_CHARS + 1];
+    (void)read_key_id(own, x->facts.key_id);
+    x->facts.key_expiry_s = unix_time(X509_get0_notAfter(own));
+    x->facts.has_wildcard = has_wildcard(own);
+    for (int i = 0; i < sk_X509_OBJECT_num(all); i++) {
+        const X509 *ca = X509_OBJECT_get0_X509(sk_X509_OBJECT_value(all, i));
+        if (ca && read_key_id(ca, id)) x->facts.authorities += hash64(bytes_str(id), 0);
+    }
+}
+
 static bool check_chain(struct tls_context *x, const struct host_tls *o, char *error,
                         size_t error_size)
 {
@@ -202,6 +239,7 @@ struct tls_context *tls_context_new(const struct host_tls *o, char *error, size_
     SSL_CTX_set_mode(ctx, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);
     struct tls_context *x = mem_alloc(sizeof *x);
     *x = (struct tls_context){ctx, verify[o->client_certs], o->certs_name_users};
+    note_facts(x);
     if (check_chain(x, o, error, error_size)) return x;
     tls_context_free(x);
     return NULL;
@@ -219,6 +257,65 @@ int64_t tls_context_expiry_s(const struct tls_context *x)
 {
     return x->crl_expiry_s < x->expiry_s && time(NULL) >= x->crl_due_s ? x->crl_expiry_s
                                                                        : x->expiry_s;
+}
+
+const struct host_tls_facts *tls_context_facts(const struct tls_context *x)
+{
+    return &x->facts;
+}
+
+/* ---- revoked keys ---- */
+
+struct tls_revoked {
+    pthread_mutex_t mutex;
+    struct buf ids;
+};
+
+struct tls_revoked *tls_revoked_new(void)
+{
+    struct tls_revoked *r = mem_zalloc(sizeof *r);
+    pthread_mutex_init(&r->mutex, NULL);
+    return r;
+}
+
+void tls_revoked_free(struct tls_revoked *r)
+{
+    if (!r) return;
+    pthread_mutex_destroy(&r->mutex);
+    buf_deinit(&r->ids);
+    mem_free(r);
+}
+
+void tls_revoked_set(struct tls_revoked *r, struct bytes ids)
+{
+    ASSERT(ids.size % HOST_KEY_ID_CHARS == 0);
+    pthread_mutex_lock(&r->mutex);
+    buf_clear(&r->ids);
+    buf_append_bytes(&r->ids, ids);
+    pthread_mutex_unlock(&r->mutex);
+}
+
+bool tls_revoked_has(struct tls_revoked *r, const char *key_id)
+{
+    bool found = false;
+    if (!r || !*key_id) return false;
+    pthread_mutex_lock(&r->mutex);
+    for (size_t at = 0; at < r->ids.size && !found; at += HOST_KEY_ID_CHARS)
+        found = memcmp(r->ids.data + at, key_id, HOST_KEY_ID_CHARS) == 0;
+    pthread_mutex_unlock(&r->mutex);
+    return found;
+}
+
+/* Fails the handshake itself, so that the other end receives the reason as an alert. */
+static int verify_not_revoked(int is_valid, X509_STORE_CTX *check)
+{
+    if (!is_valid || X509_STORE_CTX_get_error_depth(check)) return is_valid;
+    SSL *ssl = X509_STORE_CTX_get_ex_data(check, SSL_get_ex_data_X509_STORE_CTX_idx());
+    struct tls *t = BIO_get_data(SSL_get_rbio(ssl));
+    if (!read_key_id(X509_STORE_CTX_get_current_cert(check), t->remote_key_id)) return 0;
+    if (!tls_revoked_has(t->revoked, t->remote_key_id)) return 1;
+    X509_STORE_CTX_set_error(check, X509_V_ERR_CERT_REVOKED);
+    return 0;
 }
 
 /* ---- pre-shared keys (RFC 8446, section 2.2) ---- */
@@ -362,7 +459,7 @@ void tls_init(struct tls *t, struct tls_context *x, enum tls_role role)
     BIO_set_init(b, 1);
     BIO_set_retry_read(b); /* a read can only fail for lack of input */
     SSL_set_bio(t->ssl, b, b);
-    SSL_set_verify(t->ssl, verify_mode(x, role), NULL);
+    SSL_set_verify(t->ssl, verify_mode(x, role), verify_not_revoked);
     if (role == TLS_ACCEPT_NODE) SSL_set_purpose(t->ssl, X509_PURPOSE_SSL_SERVER);
     tls_role_connects(role) ? SSL_set_connect_state(t->ssl) : SSL_set_accept_state(t->ssl);
 }

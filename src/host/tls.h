@@ -52,6 +52,14 @@ void tls_context_free(struct tls_context *x);
  * validity, because such lists are short-lived by design. */
 int64_t tls_context_expiry_s(const struct tls_context *x);
 
+const struct host_tls_facts *tls_context_facts(const struct tls_context *x);
+
+/* A set of revoked keys (host_revoke_keys). Any thread may use it. */
+struct tls_revoked *tls_revoked_new(void);
+void tls_revoked_free(struct tls_revoked *r); /* accepts NULL */
+void tls_revoked_set(struct tls_revoked *r, struct bytes ids);
+bool tls_revoked_has(struct tls_revoked *r, const char *key_id); /* r may be NULL */
+
 /* One TLS session. Only one thread may use it at a time, and it must not move in memory after
  * tls_init. */
 struct tls {
@@ -63,6 +71,8 @@ struct tls {
     /* The common name in the remote end's certificate, if the server is configured to use it as the
      * client's ACL user name; otherwise empty. */
     char cert_user[129];
+    char remote_key_id[HOST_KEY_ID_CHARS + 1]; /* empty without a certificate */
+    struct tls_revoked *revoked; /* the caller may set it before the handshake; borrowed */
     uint8_t role;
     bool certs_name_users;
     bool key_rejected; /* the handshake failed because the two ends have different secrets */

@@ -7,6 +7,7 @@
 #include "host/internal.h"
 
 #include <errno.h>
+#include <stdio.h>
 
 #define HANDSHAKE_TIMEOUT_NS (10 * 1000000000ull)
 #define HANDSHAKES_MAX       4096u /* concurrent handshakes; beyond this the oldest is dropped */
@@ -20,6 +21,7 @@
 #define WARN_EVERY_NS          1000000000ull
 #define PSK_WARN_EVERY_NS      (10 * WARN_EVERY_NS) /* a rejected node reconnects indefinitely */
 #define RECORD_TYPE_HANDSHAKE  22                   /* the first byte of every TLS connection */
+#define REVOKED_REMEDY         "a host that was removed needs a new certificate (`synod init --renew HOST`)"
 
 enum tls_conn_state { TLS_CONN_HANDSHAKING, TLS_CONN_OPEN, TLS_CONN_FAILED };
 
@@ -44,6 +46,13 @@ bool host_configure_tls(struct host *h, const struct host_tls *options, char *er
 {
     struct tls_context *x = tls_context_new(options, error, error_size);
     if (!x) return false;
+    if (tls_revoked_has(h->revoked, tls_context_facts(x)->key_id)) {
+        snprintf(error, error_size, "TLS: cannot use %s: it is revoked; " REVOKED_REMEDY,
+                 options->cert_file);
+        tls_context_free(x);
+        return false;
+    }
+    if (!h->revoked) h->revoked = tls_revoked_new();
     tls_context_free(h->tls);
     h->tls = x;
     h->connect_role = options->cluster ? TLS_CONNECT_NODE : TLS_NONE;
@@ -53,6 +62,20 @@ bool host_configure_tls(struct host *h, const struct host_tls *options, char *er
 int64_t host_tls_expiry_s(const struct host *h)
 {
     return h->tls ? tls_context_expiry_s(h->tls) : 0;
+}
+
+const struct host_tls_facts *host_tls_facts(const struct host *h)
+{
+    return h->tls ? tls_context_facts(h->tls) : NULL;
+}
+
+void host_revoke_keys(struct host *h, struct bytes ids)
+{
+    if (!h->revoked) return;
+    tls_revoked_set(h->revoked, ids);
+    LIST_FOR_EACH (struct conn, c, &h->conns, state_link)
+        if (c->io.tls && tls_revoked_has(h->revoked, c->tls->tls.remote_key_id))
+            conn_broken(c, -EPROTO);
 }
 
 bool host_configure_psk(struct host *h, struct bytes secret, struct bytes other_secret, char *error,
@@ -87,10 +110,12 @@ static void fail(struct host *h, struct conn *c, const char *reason)
     uint64_t now = host_now(), *warn_at = psk ? &h->psk_warn_at : &h->tls_warn_at;
     if (now >= *warn_at) {
         *warn_at = now + (psk ? PSK_WARN_EVERY_NS : WARN_EVERY_NS);
-        host_log(h, LOG_LEVEL_WARN,
-                 "TLS with %s failed: %s; closing the connection; check %s at both ends",
+        host_log(h, LOG_LEVEL_WARN, "TLS with %s failed: %s; closing the connection; %s",
                  c->io.peer, reason,
-                 psk ? "--secret-file and --tls-cluster" : "the certificates and TLS settings");
+                 psk ? "check --secret-file and --tls-cluster at both ends"
+                 : strstr(reason, "revoked")
+                     ? REVOKED_REMEDY
+                     : "check the certificates and TLS settings at both ends");
     }
     /* Free the memory now; the socket may linger for seconds. */
     if (c->tls->state == TLS_CONN_HANDSHAKING && !c->on_pool_thread) {
@@ -218,7 +243,9 @@ static void step_finish(struct pool_job *job)
     conn_dirty(&h->io, &c->io);
     conn_make_ready(h, c);
     s->reserved = tls_handshake_reserved(&s->tls);
-    if (s->result == TLS_DONE)
+    if (s->result == TLS_DONE && tls_revoked_has(h->revoked, s->tls.remote_key_id))
+        fail(h, c, "certificate revoked"); /* after its verification */
+    else if (s->result == TLS_DONE)
         handshake_complete(h, s);
     else if (s->result != TLS_WANT_INPUT)
         fail(h, c, s->tls.error);
@@ -234,6 +261,7 @@ void tls_conn_begin(struct host *h, struct conn *c, enum tls_role role)
     s->job = (struct pool_job){.run = step_run, .finish = step_finish, .drop = step_drop};
     s->conn = c;
     tls_init(&s->tls, tls_role_uses_psk(role) ? h->psk : h->tls, role);
+    s->tls.revoked = h->revoked;
     h->handshakes++;
     c->unannounced = !tls_role_connects(role);
     c->deadline = host_now() + HANDSHAKE_TIMEOUT_NS;

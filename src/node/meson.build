@@ -137,6 +137,7 @@ node_sources = files(
   'cluster/sickness.c',
   'cluster/snapshot_transfer.c',
   'cluster/stop_check.c',
+  'cluster/access_control.c',
   'cluster/agreed_options.c',
   'cluster/reconnect_check.c',
   'cluster/transport.c',

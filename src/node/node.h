@@ -195,6 +195,10 @@ struct node_seeds {
     const char *list;      /* comma-separated peer addresses, the same on all nodes; NULL: none */
     uint32_t initial_size; /* this many seeds, from the first, form a new cluster; 0: all */
     bool never_bootstrap;
+    /* The cluster of which this machine has been a member, or 0. Only restored data may then form a
+     * new cluster. `host_file` is where the program has recorded that, for messages. */
+    uint64_t former_cluster;
+    const char *host_file;
 };
 
 struct keyring;
@@ -344,11 +348,26 @@ uint64_t node_rolled_back_disk_id(struct io *io);
  * member. Returns 0 or a negative errno. */
 int node_reset_for_rejoin(struct io *io);
 
+/* The options that control access to a node, and that should be the same on all nodes. */
+enum node_access_option {
+    NODE_ACCESS_PASSWORD,
+    NODE_ACCESS_SECRETS,
+    NODE_ACCESS_AUTHORITIES,
+    NODE_ACCESS_CLIENT_CERTS,
+    NODE_ACCESS_OPTIONS
+};
+
 /* Values that the embedding program fills in for INFO, status and metrics. */
 struct node_host_info {
     /* When the first of the node's certificate, its issuers and their revocation lists expires, in
      * Unix time; 0: no TLS certificate. */
     int64_t certificate_expiry_s;
+    /* The key of the node's certificate (ring/certificates.h), and the Unix time at which that
+     * certificate ends. The id is NULL if no removal may revoke the certificate. */
+    const char *key_id;
+    int64_t key_expiry_s;
+    /* A short hash of each option's value, which peers compare; 0: the option is not in use. */
+    uint16_t access_digest[NODE_ACCESS_OPTIONS];
     /* Why the node's files would fail at its next start, as one line; empty if they would not. */
     char start_problem[512];
     uint32_t tls_loads;             /* how often the TLS files were reloaded */

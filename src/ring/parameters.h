@@ -11,13 +11,15 @@
 #define PARAMETERS_BYTES_MAX (64 << 10) /* of the list in the cluster map */
 /* The start of the names that nodes set for themselves (node/features/backup/retention.h). */
 #define PARAMETER_RETENTION_PREFIX "backup-retention-of-node-"
-#define PARAMETER_AGREED_PREFIX    "agreed-" /* node/cluster/agreed_options.h */
+#define PARAMETER_AGREED_PREFIX    "agreed-"      /* node/cluster/agreed_options.h */
+#define PARAMETER_KEY_PREFIX       "certificate-" /* ring/certificates.h */
 
 /* Returns true if the entry describes this cluster's nodes, so that a standby keeps its own. */
 static inline bool parameter_is_about_nodes(struct bytes name)
 {
     return bytes_starts_with(name, PARAMETER_RETENTION_PREFIX) ||
-           bytes_starts_with(name, PARAMETER_AGREED_PREFIX);
+           bytes_starts_with(name, PARAMETER_AGREED_PREFIX) ||
+           bytes_starts_with(name, PARAMETER_KEY_PREFIX);
 }
 
 struct parameter {

@@ -385,7 +385,7 @@ TEST(a_held_leader_keeps_its_replica_when_a_node_joins)
 {
     struct fixture t;
     start(&t, 1, 4, 1);
-    command(&t, "SYNOD SET replicas 1");
+    command(&t, "SYNOD SET replicas 1 FORCE");
     for (uint32_t g = 0; g < 3; g++) COMMAND(&t, "SYNOD GROUP TRANSFER %u 1", g);
     cluster_join(&t.c, 1, 0);
     allow_moves(&t, 20000);

@@ -210,7 +210,7 @@ TEST(new_nodes_end_an_outage_of_full_disks_even_if_a_split_is_waiting, CI)
         load(&c);
         set_full(&c, 3);
         struct client *k = client_open(&c, 0);
-        client_check(k, "SYNOD SET replicas 2", OK);
+        client_check(k, "SYNOD SET replicas 2 FORCE", OK);
         if (groups == 2) client_check(k, "SYNOD GROUP SPLIT 0", ":1\r\n");
         cluster_run(&c, 15000);
         expect_within(k, 1000, "SET a 1", "-OOM");

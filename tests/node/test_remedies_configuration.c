@@ -35,3 +35,15 @@ REMEDY(NO_RECONNECT, a_firewall_admits_new_connections_again, CI)
     remedy_follow(r, "firewall");
     world_link(r->c->w, 0, 2)->refuse_ppm = 0;
 }
+
+REMEDY(NO_ZONE, a_node_gets_the_zone_that_was_forgotten)
+{
+    remedy_prepare(r, 3);
+    cluster_set_zones(r->c, "a,b,default");
+    remedy_boot(r);
+    remedy_await(r, 30);
+    remedy_follow(r, "Set `zone` in the file of node 3");
+    cluster_kill(r->c, 2);
+    cluster_set_zones(r->c, "a,b,c");
+    cluster_start(r->c, 2);
+}

@@ -282,7 +282,7 @@ TEST(the_number_of_replicas_changes_by_two_at_once)
     expect(&c, 0, "SYNOD SET replicas 5", "+OK\r\n");
     run_surviving(&c, 5000);
     expect_members(&c, 0, "12345"), expect_members(&c, 1, "12345");
-    expect(&c, 0, "SYNOD SET replicas 3", "+OK\r\n");
+    expect(&c, 0, "SYNOD SET replicas 3 FORCE", "+OK\r\n");
     expect(&c, 0, "SYNOD NODE DRAIN 1", "+OK\r\n");
     expect(&c, 0, "SYNOD NODE DRAIN 2", "+OK\r\n");
     run_surviving(&c, 7000);
@@ -295,7 +295,8 @@ TEST(two_zones_and_a_witness_keep_every_write_when_a_zone_is_lost)
     for (uint32_t replicas = 3; replicas <= 5; replicas += 2) {
         struct cluster c;
         start(&c, "aabb", 2, 4);
-        expect(&c, 0, replicas == 3 ? "SYNOD SET replicas 3" : "SYNOD SET replicas 5", "+OK\r\n");
+        expect(&c, 0, replicas == 3 ? "SYNOD SET replicas 3 FORCE" : "SYNOD SET replicas 5",
+               "+OK\r\n");
         join(&c, 'C');
         expect(&c, 0, "SYNOD SET survive zone", "+OK\r\n");
         expect(&c, 0, "SYNOD SET leader-zones a", "+OK\r\n");
@@ -350,7 +351,7 @@ static void any_change(struct cluster *c, struct prng *r)
     switch (prng_below(r, 10)) {
     case 0: snprintf(line, sizeof line, "SYNOD NODE DRAIN %u", other); break;
     case 1: snprintf(line, sizeof line, "SYNOD NODE UNDRAIN %u", other); break;
-    case 2: snprintf(line, sizeof line, "SYNOD SET replicas %u", other % 2 ? 3 : 5); break;
+    case 2: snprintf(line, sizeof line, "SYNOD SET replicas %u FORCE", other % 2 ? 3 : 5); break;
     case 3: snprintf(line, sizeof line, "SYNOD SET groups %u", other); break;
     case 4: snprintf(line, sizeof line, "SYNOD SET leader-zones %c", zone_of(c, node)); break;
     case 5:

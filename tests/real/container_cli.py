@@ -43,7 +43,7 @@ def health_reports_each_check_and_nodes_are_found_by_name(env):
     expect(status == 1 and "uses TLS" in text, status, text)
 
     third = c.joined(c.newcomer().start())
-    until(30, "a group needs only two nodes", lambda: synod(env, "set", "replicas", "2", "--at", at)[0] == 0)
+    until(30, "a group needs only two nodes", lambda: synod(env, "set", "replicas", "2", "--force", "--at", at)[0] == 0)
     status, text = synod(env, "node", "capacity", a.host, "5", "--at", at)
     expect(status == 1 and "both have the name" in text, status, text)
     status, text = synod(env, "node", "capacity", "self", "150", "--at", f"{b.host}:{b.port}",

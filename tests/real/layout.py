@@ -139,7 +139,7 @@ def grow_and_shrink(env, c):
     synod(first, "set", "groups", "auto")
     await_layout(c, clients[:3], 1)
     expect("warning" not in synod(first, "status"))
-    synod(first, "set", "replicas", 1)
+    synod(first, "set", "replicas", 1, "--force")
     for node in c.nodes[2:0:-1]:
         remove(c, clients, node)
     await_layout(c, clients[:1], 1)

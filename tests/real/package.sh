@@ -52,6 +52,7 @@ cli='REDISCLI_AUTH=$SYNOD_PASSWORD redis-cli --tls --cacert ca.crt --user admin 
 for number in 1 2 3 4 9; do boot $number; done # 9 is the operator's machine
 quietly on 9 "apt-get install -y ./synod.deb; mkdir admin"
 quietly admin "$(lines 1)"
+on 3 "mkdir /var/lib/synod; mount -t tmpfs -o mode=755 none /var/lib/synod; mkdir -m 700 /var/lib/synod/lost+found"
 for number in 1 2 3; do deploy $number; done
 well
 admin "$(lines 4) | grep -qx OK"
@@ -87,3 +88,23 @@ on 2 "systemctl show -p MainPID synod | grep -qx $process; grep -q '^bootstrap n
 echo "ok a renewal changes the certificate, but not the process or its configuration"
 on 2 "mkdir other; cd other; synod init 10.0.0.2 >/dev/null; sh 10.0.0.2/install 2>&1 | grep -q 'nothing was changed'"
 echo "ok the folder of another cluster is refused"
+quietly admin "synod init --replace-ca"
+for number in 1 2 4; do deploy $number; done
+quietly admin "synod init --retire-ca"
+for number in 1 2 4; do deploy $number; done
+well
+on 2 "systemctl show -p MainPID synod | grep -qx $process; [ \$(grep -c BEGIN /etc/synod/ca.crt) = 1 ]"
+echo "ok the CA is replaced without a restart"
+# The configuration is now like one from release 0.13.
+on 1 "systemctl stop synod; sed -i '/^host-file/d; /^bootstrap/d' /etc/synod/synod.conf; rm /var/lib/synod-host/cluster
+      mv /var/lib/synod /srv/disk; mkdir /var/lib/synod; mount -t tmpfs none /var/lib/synod; cp -a /srv/disk/. /var/lib/synod; systemctl start synod"
+well
+on 1 "systemctl stop synod; mkdir /srv/volume; mount --bind /var/lib/synod /srv/volume; umount /var/lib/synod; ! systemctl start synod 2>/dev/null"
+soon on 1 "journalctl -u synod | grep -q 'no volume is mounted at /var/lib/synod'"
+on 1 "mount --bind /srv/volume /var/lib/synod"
+well
+echo "ok the service waits for its volume, and starts once that is mounted"
+on 4 "systemctl stop synod; mv /var/lib/synod /srv/old; sh 10.0.0.4/install --no-start >/dev/null; test -s /var/lib/synod-host/cluster
+      mkdir other; cd other; synod init 10.0.0.4 >/dev/null; sh 10.0.0.4/install >/dev/null"
+soon on 4 "cd other; . ./admin.env; synod status | grep -q '1 of 1 groups have a leader'"
+echo "ok a host forgets its cluster only with the folder of another one"

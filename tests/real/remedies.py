@@ -144,6 +144,46 @@ def a_key_file_is_corrected(env, advice):
     n.signal(signal.SIGHUP)
 
 
+@remedy("keys-differ")
+def a_rotation_reaches_the_node_that_it_has_missed(env, advice):
+    old, new = (run([env.synod, "key", "generate"], check=True).stdout for _ in range(2))
+    c = env.cluster(groups=1, log_mib=8)
+    for n in c.nodes:
+        n.key = pathlib.Path(env.dir, f"key{n.number}")
+        n.key.touch(0o600), n.key.write_text(old)
+        n.extra += ("--encryption-key-file", str(n.key))
+
+    def rotate(n):
+        n.key.write_text(new + old)
+        n.signal(signal.SIGHUP)
+        until(30, "the node rotates", lambda: "rotated the master key" in n.log_text())
+    missed, *others = c.up().nodes
+    for n in others:
+        rotate(n)
+    advice.expect(missed, "the same key file", "SIGHUP")
+    until(30, "only the node with the old key is named", lambda: [f["nodes"] for f in advice.findings() if f["id"] == "keys-differ"] == [[missed.id]])
+    rotate(missed)
+
+
+@remedy("access-differs")
+def a_node_that_admits_other_clients_gets_the_options_of_the_others(env, advice):
+    ca, c = Authority(env), env.cluster(nodes=2, groups=1, log_mib=8)
+    both = ca.dir / "both.crt"
+    both.write_text((ca.dir / "ca.crt").read_text() + (Authority(env, "old").dir / "ca.crt").read_text())
+    (ca.dir / "old").write_text("an old secret of this cluster")
+    (ca.dir / "new").write_text("the new secret of this cluster")
+    c.security_args = ["--secret-file", f"{ca.dir}/new"]
+    for n in c.nodes:
+        n.extra += (*ca.server_args(), "--tls-port", str(n.port + SHIFT), "--tls-auth-clients", "yes")
+    first, second = c.up().nodes
+    good = list(second.extra)
+    restart(second, *good, "--tls-auth-clients", "optional", "--tls-ca-cert-file", str(both), "--other-secret-file", f"{ca.dir}/old")
+    advice.expect(first, "the same value", "restart the nodes")
+    for option in "tls-auth-clients", "tls-ca-cert-file", "other-secret-file":
+        expect(any(option in f["text"] for f in advice.findings() if f["id"] == "access-differs"), option)
+    restart(second, *good)
+
+
 @remedy("audit-lost")
 def the_audit_log_gets_space(env, advice):
     path = pathlib.Path(env.dir, "audit")

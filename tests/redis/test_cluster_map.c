@@ -1,9 +1,11 @@
 /* Tests for the commands that change the cluster map: the rows that each command writes, and the
  * requests that it rejects. */
 #include "redis/world.h"
+#include "ring/certificates.h"
 #include "ring/ring.h"
 #include "shard/key_layout.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #define GROUPS 2
@@ -238,7 +240,7 @@ TEST(a_drain_that_would_leave_too_few_nodes_is_rejected)
     boot(&w);
     EXPECT_BEGINS(&w, "synod node drain 1", "REFUSED draining node 1 would leave 2 nodes");
     assert_false(w.wrote);
-    EXPECT_RUN(&w, "synod set replicas 2", "OK");
+    EXPECT_RUN(&w, "synod set replicas 2 force", "OK");
     EXPECT_RUN(&w, "synod node drain 1", "OK");
     EXPECT_RUN(&w, "synod node drain 1", "OK");
     EXPECT_BEGINS(&w, "synod node drain 2", "REFUSED");
@@ -539,4 +541,93 @@ TEST(truncated_or_out_of_range_rows_are_rejected)
     ring_row_encode(&row, &bytes);
     assert_false(ring_row_decode(buf_bytes(&bytes), &back));
     buf_deinit(&bytes);
+}
+
+TEST(a_number_of_replicas_that_deletes_copies_needs_a_confirmation)
+{
+    struct world w;
+    boot(&w);
+    EXPECT_BEGINS(&w, "synod set replicas 1", "REFUSED lowering replicas from 3 to 1");
+    EXPECT_BEGINS(&w, "synod set replicas 2", "REFUSED");
+    EXPECT_BEGINS(&w, "synod set replicas 2 now", "ERR");
+    EXPECT_BEGINS(&w, "synod set moves-max 2 force", "ERR");
+    assert_false(w.wrote);
+    EXPECT_RUN(&w, "synod set replicas 5", "OK");
+    EXPECT_RUN(&w, "synod set replicas 3", "OK"); /* no group has grown yet */
+    EXPECT_RUN(&w, "synod set replicas 1 force", "OK");
+    assert_int_equal(row_of(&w, RING_ROW_SETTINGS, 0).settings.replicas, 1);
+    world_deinit(&w);
+}
+
+/* ---- certificates ---- */
+
+static const char *use_key(struct world *w, unsigned node, unsigned key, int64_t expiry_s)
+{
+    char line[128];
+    snprintf(line, sizeof line, "synod map certificate %u %032x %lld", node, key,
+             (long long)expiry_s);
+    return world_run(w, line);
+}
+
+/* Returns -1 for an unknown key. */
+static int state_of_key(struct world *w, unsigned key)
+{
+    char id[CERTIFICATE_ID_CHARS + 1];
+    struct certificate c;
+    snprintf(id, sizeof id, "%032x", key);
+    struct bytes list = row_of(w, RING_ROW_PARAMETERS, 0).parameters.list;
+    return certificates_find(list, id, &c) ? (int)c.state : -1;
+}
+
+TEST(a_removal_revokes_every_key_that_only_that_host_has_used)
+{
+    struct world w;
+    boot(&w);
+    EXPECT_RUN(&w, "synod map join 104 100 d:1 d:2 d:3 z", "4");
+    for (unsigned key = 1; key <= 3; key++) assert_string_equal(use_key(&w, 4, key, 99), "OK");
+    use_key(&w, 1, 3, 99), use_key(&w, 1, 4, 99);
+    EXPECT_RUN(&w, "synod node remove 4", "OK");
+    assert_int_equal(state_of_key(&w, 1), CERTIFICATE_REVOKED);
+    assert_int_equal(state_of_key(&w, 2), CERTIFICATE_REVOKED);
+    assert_int_equal(state_of_key(&w, 3), CERTIFICATE_SHARED);
+    assert_int_equal(state_of_key(&w, 4), CERTIFICATE_OWNED);
+    use_key(&w, 2, 1, 200), use_key(&w, 4, 5, 99);
+    assert_int_equal(state_of_key(&w, 1), CERTIFICATE_REVOKED);
+    assert_int_equal(state_of_key(&w, 5), -1);
+    world_deinit(&w);
+}
+
+TEST(a_new_disk_inherits_the_keys_of_its_host_but_a_new_machine_does_not)
+{
+    enum { LATE, SAME_KEY, OTHER_KEY };
+    for (int successor = LATE; successor <= OTHER_KEY; successor++) {
+        struct world w;
+        boot(&w);
+        EXPECT_RUN(&w, "synod map join 104 100 d:1 d:2 d:3 z", "4");
+        use_key(&w, 4, 1, 99), use_key(&w, 4, 2, 99);
+        EXPECT_RUN(&w, "synod map state 4 4", "OK");
+        EXPECT_RUN(&w, "synod map join 105 100 d:1 d:2 d:3 z", "5");
+        if (successor != LATE) use_key(&w, 5, successor == SAME_KEY ? 2 : 3, 99);
+        EXPECT_RUN(&w, "synod node remove 4 lane", "OK");
+        for (unsigned key = 1; key <= 2; key++)
+            assert_int_equal(state_of_key(&w, key),
+                             successor == OTHER_KEY ? CERTIFICATE_REVOKED : CERTIFICATE_OWNED);
+        EXPECT_RUN(&w, "synod node remove 5", "OK");
+        assert_int_equal(state_of_key(&w, 1), CERTIFICATE_REVOKED);
+        world_deinit(&w);
+    }
+}
+
+TEST(a_full_list_of_certificates_drops_only_an_expired_one)
+{
+    struct world w;
+    boot(&w);
+    w.now_ms = 5000;
+    use_key(&w, 1, 0, 4);
+    for (unsigned key = 1; key <= CERTIFICATES_MAX; key++)
+        assert_string_equal(use_key(&w, 1, key, INT64_MAX), "OK");
+    assert_int_equal(state_of_key(&w, 0), -1);
+    assert_non_null(strstr(use_key(&w, 1, 9999, INT64_MAX), "no room"));
+    assert_int_equal(state_of_key(&w, 1), CERTIFICATE_OWNED);
+    world_deinit(&w);
 }

@@ -180,7 +180,7 @@ def reports_cover_all_nodes_and_obey_the_rights_of_the_user(env):
     c.nodes[1].conn().send("SET", "k", "w")
     until(20, "the blocked command names its cause", lambda: f"transaction {holder}, which has locked the key k" in
           [dict(t["map"])["waits-for"] for entries in gather(b, "TXNS").values() for t in entries])
-    expect(b.run(["SYNOD", "SET", "replicas", "2"], ["SYNOD", "NODE", "DRAIN", "2"]) == [{"status": "OK"}] * 2)
+    expect(b.run(["SYNOD", "SET", "replicas", "2", "FORCE"], ["SYNOD", "NODE", "DRAIN", "2"]) == [{"status": "OK"}] * 2)
     until(20, "another node shows the drain", lambda: "node 2 is draining" in str(c.nodes[2].do("SYNOD", "EVENTS")))
 
 

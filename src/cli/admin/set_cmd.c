@@ -47,8 +47,8 @@ static const char set_usage[] =
     "Runs CONFIG GET or CONFIG SET for a setting of the whole cluster, such as replicas, groups,\n"
     "dead-node-timeout or maxmemory. A change is replicated and survives restarts. All settings "
     "are\n"
-    "in docs/reference/configuration.md. With --json, a value with a unit is in milliseconds or "
-    "bytes.\n";
+    "in docs/reference/configuration.md. Each duration may have a unit, as in 90s, 24h or 7d.\n"
+    "With --json, a value that is shown with a unit is in milliseconds or bytes.\n";
 
 static bool is_cluster_setting(struct bytes name)
 {
@@ -102,14 +102,21 @@ static int check_value(const char *command, const char *name, const char *value)
 static int run_set(int argc, char **argv, const struct option *names)
 {
     char at[OPTION_ADDRESS_MAX] = "";
-    bool json = false;
-    const struct option table[] = {ADMIN_OPTION_AT(at), OPTION_JSON(json), {0}};
+    bool json = false, force = false;
+    const struct option table[] = {
+        ADMIN_OPTION_AT(at),
+        OPTION_JSON(json),
+        {"force", OPTION_FLAG, &force,
+         .help = "Lower `replicas`, although that deletes copies of the data."},
+        {0}};
     int count;
     int status =
         options_parse(&(struct options){set_usage, table, .settings = names}, argc, argv, &count);
     if (status != EXIT_DONE) return status;
     if (count > 2) return cli_usage(argv[0], "unexpected argument '%s'", argv[3]);
     if (count == 2 && json) return cli_usage(argv[0], "a change does not accept --json");
+    if (force && (count != 2 || strcasecmp(argv[1], "replicas") != 0))
+        return cli_usage(argv[0], "--force applies only to a change of replicas");
     if (count && !is_cluster_setting(bytes_str(argv[1]))) {
         struct suggestion nearest = {.typed = bytes_str(argv[1])};
         option_suggest(names, &nearest);
@@ -119,8 +126,9 @@ static int run_set(int argc, char **argv, const struct option *names)
 
     struct client *c = admin_connect(at);
     if (!c) return EXIT_FAILED;
-    status = count == 2 ? config_set(c, argv[1], argv[2], "change the setting")
-                        : show(c, count ? argv[1] : "*", json);
+    status = force        ? admin_call_ok(c, "SYNOD SET replicas %s FORCE", argv[2])
+             : count == 2 ? config_set(c, argv[1], argv[2], "change the setting")
+                          : show(c, count ? argv[1] : "*", json);
     if (status == EXIT_DONE && count == 2)
         printf("%s is %s now\n", argv[1], *argv[2] ? argv[2] : "empty");
     client_free(c);

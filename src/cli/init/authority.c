@@ -66,12 +66,24 @@ static bool drain(BIO *memory, struct buf *out)
     return BIO_reset(memory) == 1;
 }
 
+static const struct extension identifiers[] = {
+    {NID_subject_key_identifier, "hash"}, {NID_authority_key_identifier, "keyid:always"}, {0}};
+static const struct extension of_authority[] = {{NID_basic_constraints, "critical,CA:TRUE"},
+                                                {NID_key_usage, "critical,keyCertSign,cRLSign"},
+                                                {0}};
+
+static bool sign(X509 *c, EVP_PKEY *key, const struct signer *by,
+                 const struct extension *extensions)
+{
+    return X509_set_issuer_name(c, X509_get_subject_name(by->certificate)) &&
+           X509_set_pubkey(c, key) && add_extensions(c, by->certificate, identifiers) &&
+           add_extensions(c, by->certificate, extensions) && X509_sign(c, by->key, EVP_sha256());
+}
+
 /* Without a signer, the certificate signs itself. */
 static bool issue(const struct signer *signer, const struct extension *extensions,
                   struct credential *out)
 {
-    static const struct extension identifiers[] = {
-        {NID_subject_key_identifier, "hash"}, {NID_authority_key_identifier, "keyid:always"}, {0}};
     struct signer own = {X509_new(), EVP_EC_gen("P-256")};
     const struct signer *by = signer ? signer : &own;
     X509 *c = own.certificate;
@@ -79,10 +91,8 @@ static bool issue(const struct signer *signer, const struct extension *extension
     bool good =
         c && own.key && memory &&
         describe(c, signer ? "node" : "authority", signer ? AUTHORITY_NODE_DAYS : AUTHORITY_DAYS) &&
-        X509_set_issuer_name(c, X509_get_subject_name(by->certificate)) &&
-        X509_set_pubkey(c, own.key) && add_extensions(c, by->certificate, identifiers) &&
-        add_extensions(c, by->certificate, extensions) && X509_sign(c, by->key, EVP_sha256()) &&
-        PEM_write_bio_X509(memory, c) && drain(memory, &out->certificate) &&
+        sign(c, own.key, by, extensions) && PEM_write_bio_X509(memory, c) &&
+        drain(memory, &out->certificate) &&
         PEM_write_bio_PrivateKey(memory, own.key, NULL, NULL, 0, NULL, NULL) &&
         drain(memory, &out->key);
     if (!good) cli_fail("cannot create a certificate: %s", ERR_error_string(ERR_get_error(), NULL));
@@ -94,10 +104,7 @@ static bool issue(const struct signer *signer, const struct extension *extension
 
 bool authority_create(struct credential *out)
 {
-    const struct extension extensions[] = {{NID_basic_constraints, "critical,CA:TRUE"},
-                                           {NID_key_usage, "critical,keyCertSign,cRLSign"},
-                                           {0}};
-    return issue(NULL, extensions, out);
+    return issue(NULL, of_authority, out);
 }
 
 static bool signer_load(const struct credential *ca, struct signer *s)
@@ -112,10 +119,16 @@ static bool signer_load(const struct credential *ca, struct signer *s)
         cli_fail("ca.key is not the key of the first certificate in ca.crt; restore both files "
                  "from your copy");
     else if (X509_cmp_current_time(X509_get0_notAfter(s->certificate)) < 0)
-        cli_fail("ca.crt has expired; replace the CA as docs/how-to/secure.md describes");
+        cli_fail("ca.crt has expired; replace the CA as docs/how-to/rotate.md describes");
     else
         return true;
     return false;
+}
+
+static void signer_deinit(struct signer *s)
+{
+    X509_free(s->certificate);
+    EVP_PKEY_free(s->key);
 }
 
 bool authority_issue(const struct credential *ca, const char *names, struct credential *out)
@@ -135,7 +148,53 @@ bool authority_issue(const struct credential *ca, const char *names, struct cred
                                            {NID_subject_alt_name, (const char *)list.data},
                                            {0}};
     bool good = signer_load(ca, &signer) && issue(&signer, extensions, out);
-    X509_free(signer.certificate);
-    EVP_PKEY_free(signer.key);
+    signer_deinit(&signer);
     return good;
+}
+
+bool authority_cross_sign(const struct credential *ca, const struct credential *next,
+                          struct buf *out)
+{
+    struct signer by, subject = {0};
+    X509 *c = X509_new();
+    BIO *memory = BIO_new(BIO_s_mem());
+    bool loaded = signer_load(ca, &by) && signer_load(next, &subject);
+    bool good = loaded && c && memory && describe(c, "authority", AUTHORITY_DAYS) &&
+                X509_set_subject_name(c, X509_get_subject_name(subject.certificate)) &&
+                sign(c, subject.key, &by, of_authority) && PEM_write_bio_X509(memory, c) &&
+                drain(memory, out);
+    if (loaded && !good)
+        cli_fail("cannot create a certificate: %s", ERR_error_string(ERR_get_error(), NULL));
+    BIO_free(memory);
+    X509_free(c);
+    signer_deinit(&by);
+    signer_deinit(&subject);
+    return good;
+}
+
+static X509 *read_certificate(BIO *from)
+{
+    return from ? PEM_read_bio_X509(from, NULL, NULL, NULL) : NULL;
+}
+
+bool authority_retire(struct buf *trusted, struct bytes link, struct buf *retired)
+{
+    SCOPED_BUF kept = {0};
+    BIO *list = BIO_new_mem_buf(trusted->data, (int)trusted->size), *memory = BIO_new(BIO_s_mem());
+    BIO *one = link.size ? BIO_new_mem_buf(link.data, (int)link.size) : NULL;
+    X509 *signed_one = read_certificate(one);
+    bool found = false, good = memory;
+    for (X509 *c; signed_one && good && (c = read_certificate(list)); X509_free(c)) {
+        bool is_signer = X509_check_issued(c, signed_one) == X509_V_OK;
+        good = PEM_write_bio_X509(memory, c) && drain(memory, is_signer ? retired : &kept);
+        found |= is_signer;
+    }
+    if (found && good) {
+        buf_clear(trusted);
+        buf_append_bytes(trusted, buf_bytes(&kept));
+    }
+    X509_free(signed_one);
+    BIO_free(one), BIO_free(list), BIO_free(memory);
+    ERR_clear_error();
+    return found && good;
 }

@@ -20,6 +20,14 @@ bool authority_create(struct credential *out);
  * newlines. Fails if the authority has expired, or does not match its key. */
 bool authority_issue(const struct credential *ca, const char *names, struct credential *out);
 
+/* Appends a certificate for the authority `next` that `ca` has signed. A node that sends it after
+ * its own is accepted by those who trust either authority (RFC 5280, section 3.2). */
+bool authority_cross_sign(const struct credential *ca, const struct credential *next,
+                          struct buf *out);
+/* Moves the certificate that has signed `link` from the list `trusted` to the end of `retired`.
+ * Returns false, without an error, if the list has no such certificate. */
+bool authority_retire(struct buf *trusted, struct bytes link, struct buf *retired);
+
 /* Returns true for a numeric IPv4 or IPv6 address. */
 bool authority_is_ip(const char *name);
 

@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "cli/client.h"
 #include "cli/init/authority.h"
+#include "cli/server/host_file.h"
 #include "cli/server/security.h"
 
 #include <errno.h>
@@ -20,6 +21,7 @@
 
 #define COMMON_CONFIG    "cluster.conf"
 #define BACKUP_DIRECTORY "/var/backups/synod" /* the service may write nowhere else */
+#define NEW_SUFFIX       ".new"
 #define HOST_BYTES_MAX   200
 #define PATH_SIZE        (NAME_MAX + 64)
 #define NAME_CHARACTERS  "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-"
@@ -29,7 +31,9 @@ extern const char deploy_install[], deploy_synod_service[];
 static const char usage[] =
     "usage: synod init HOST[=ZONE]...          Prepare a new cluster in this directory\n"
     "       synod init --add HOST[=ZONE]...    Prepare further hosts for that cluster\n"
-    "       synod init --renew [HOST...]       Issue new certificates, by default for all hosts\n\n"
+    "       synod init --renew [HOST...]       Issue new certificates, by default for all hosts\n"
+    "       synod init --replace-ca            Issue them from a new certificate authority (CA)\n"
+    "       synod init --retire-ca             Then end the trust in the old CA\n\n"
     "Creates a folder for each host, with its configuration, certificate, secrets, service unit "
     "and\n"
     "the script `install`. TLS, passwords and encryption are on. HOST is the IP address or DNS "
@@ -43,10 +47,11 @@ struct host_plan {
 struct planned_file {
     char path[PATH_SIZE];
     struct buf text;
+    bool replaces; /* the path ends in NEW_SUFFIX, and the file is then renamed */
 };
 
 struct plan {
-    bool adds, renews;
+    bool adds, renews, replaces_ca, retires_ca; /* the last two imply `renews` */
     uint64_t port;
     const char *backup_target, *s3_endpoint;
     struct option_list names;
@@ -55,6 +60,8 @@ struct plan {
     glob_t folders; /* the hosts that this directory already has */
     struct credential ca;
     struct buf common, master_key, users, environment, more_names; /* the cluster's files */
+    struct buf link;    /* the CA's certificate from the CA that it has replaced, if any */
+    struct buf retired; /* the certificates of earlier CAs, which `install` removes */
     struct planned_file *file;
     size_t file_count;
 };
@@ -67,6 +74,23 @@ static void plan_file(struct plan *p, const char *folder, const char *name, stru
     struct planned_file *f = &p->file[p->file_count++];
     snprintf(f->path, sizeof f->path, "%s%s%s", folder, *folder ? "/" : "", name);
     f->text = buf_copy(text);
+    f->replaces = false;
+}
+
+/* Plans a file that may exist. A file with other contents is kept under another name. */
+static void plan_update(struct plan *p, const char *folder, const char *name, struct bytes text)
+{
+    SCOPED_BUF old = {0};
+    plan_file(p, folder, name, text);
+    struct planned_file *f = &p->file[p->file_count - 1];
+    if (!p->renews) return;
+    if (security_read_file(f->path, &old) == 0 && bytes_equal(buf_bytes(&old), text)) {
+        buf_deinit(&f->text);
+        p->file_count--;
+    } else {
+        f->replaces = true;
+        strcat(f->path, NEW_SUFFIX);
+    }
 }
 
 static bool write_file(const struct planned_file *f)
@@ -110,16 +134,15 @@ static int write_files(const struct plan *p)
 }
 
 /* Gives NAME the first free name NAME.old-N, and then renames NAME.new to NAME. */
-static int rotate(const char *host, const char *name)
+static int rotate(const struct planned_file *f)
 {
     char path[PATH_SIZE], other[PATH_SIZE + 16];
     unsigned number = 0;
-    snprintf(path, sizeof path, "%s/%s", host, name);
+    snprintf(path, sizeof path, "%.*s", (int)(strlen(f->path) - strlen(NEW_SUFFIX)), f->path);
     do snprintf(other, sizeof other, "%s.old-%u", path, ++number);
     while (access(other, F_OK) == 0);
     bool kept = rename(path, other) == 0 || errno == ENOENT;
-    snprintf(other, sizeof other, "%s.new", path);
-    return kept && rename(other, path) == 0
+    return kept && rename(f->path, path) == 0
                ? EXIT_DONE
                : cli_fail("cannot rename %s: %s", path, strerror(errno));
 }
@@ -199,7 +222,8 @@ static int exchange_cluster_files(struct plan *p)
     } files[] = {{COMMON_CONFIG, &p->common, true}, {"ca.crt", &p->ca.certificate, true},
                  {"ca.key", &p->ca.key, true},      {"master.key", &p->master_key, p->adds},
                  {"users.acl", &p->users, p->adds}, {"environment", &p->environment},
-                 {"names", &p->more_names}};
+                 {"names", &p->more_names},         {"ca.link", &p->link},
+                 {"ca.retired", &p->retired}};
     for (size_t i = 0; i < COUNT_OF(files); i++) {
         int result = 0;
         if (p->adds || p->renews)
@@ -223,7 +247,8 @@ static int plan_cluster(struct plan *p)
     plan_user(p, "admin", "+@all");
     plan_user(
         p, "app",
-        "+@all -@admin -flushall -flushdb -swapdb -migrate -function +function|list -script|flush");
+        "+@all -@admin -flushall -flushdb -swapdb -delmatch -migrate -function +function|list "
+        "-script|flush");
     buf_printf(&p->common,
                "# These options are the same on all hosts. `synod server --help` explains them.\n"
                "port %u\n"
@@ -261,6 +286,75 @@ static int load_cluster(struct plan *p)
     return EXIT_DONE;
 }
 
+/* Both CAs stay trusted until --retire-ca. */
+static int replace_ca(struct plan *p)
+{
+    SCOPED_BUF trusted = buf_copy(buf_bytes(&p->ca.certificate));
+    SCOPED_BUF unused = {0};
+    struct credential old = p->ca;
+    if (authority_retire(&trusted, buf_bytes(&p->link), &unused))
+        return cli_fail(
+            "the last replacement of the CA is not finished; run each host's `install`, "
+            "and then `synod init --retire-ca`");
+    p->ca = (struct credential){0};
+    buf_clear(&p->link);
+    bool good = authority_create(&p->ca) && authority_cross_sign(&old, &p->ca, &p->link);
+    buf_append_bytes(&p->ca.certificate, buf_bytes(&old.certificate));
+    credential_deinit(&old);
+    plan_update(p, "", "ca.link", buf_bytes(&p->link));
+    plan_update(p, "", "ca.crt", buf_bytes(&p->ca.certificate));
+    plan_update(p, "", "ca.key", buf_bytes(&p->ca.key));
+    return good ? EXIT_DONE : EXIT_FAILED;
+}
+
+static int retire_ca(struct plan *p)
+{
+    if (!authority_retire(&p->ca.certificate, buf_bytes(&p->link), &p->retired))
+        return cli_fail("ca.crt has no old CA to retire; begin with `synod init --replace-ca`");
+    plan_update(p, "", "ca.retired", buf_bytes(&p->retired));
+    plan_update(p, "", "ca.crt", buf_bytes(&p->ca.certificate));
+    return EXIT_DONE;
+}
+
+/* Appends the zones of the hosts in this directory, each after a space. */
+static int list_zones(const struct plan *p, struct buf *zones)
+{
+    for (size_t i = 0; i < p->folders.gl_pathc; i++) {
+        SCOPED_BUF text = {0};
+        char path[PATH_SIZE], word[RING_ZONE_BYTES + 2];
+        snprintf(path, sizeof path, "%s/synod.conf", p->folders.gl_pathv[i]);
+        int result = security_read_file(path, &text);
+        if (result) return cli_fail("cannot read %s: %s", path, strerror(-result));
+        buf_u8(&text, 0);
+        for (char *rest = (char *)text.data, *line; (line = strsep(&rest, "\n"));)
+            if (sscanf(line, " zone %31s", word) == 1) buf_printf(zones, " %s", word);
+    }
+    return EXIT_DONE;
+}
+
+/* A host without a zone would count as a further zone, and so would a misspelled one. */
+static int check_zones(const struct plan *p)
+{
+    SCOPED_BUF zones = {0};
+    if (list_zones(p, &zones) != EXIT_DONE) return EXIT_FAILED;
+    if (zones.size && !p->host[0].zone)
+        return cli_fail("give each new host its zone, as in HOST=ZONE, because the other hosts are "
+                        "in the zones%.*s",
+                        (int)zones.size, (const char *)zones.data);
+    if (!zones.size && p->host[0].zone)
+        return cli_fail("the other hosts have no zone; omit it, or first set `zone` in their "
+                        "synod.conf, here and on the hosts");
+    buf_u8(&zones, ' ');
+    for (size_t i = 0; i < p->host_count && p->host[i].zone; i++) {
+        char word[RING_ZONE_BYTES + 2];
+        snprintf(word, sizeof word, " %s ", p->host[i].zone);
+        if (!memmem(zones.data, zones.size, word, strlen(word)))
+            printf("Warning: no earlier host is in the zone %s; check its spelling.\n",
+                   p->host[i].zone);
+    }
+    return EXIT_DONE;
+}
+
 /* ---- a host's files ---- */
 
 /* A host with a name listens on all addresses, because Debian resolves a machine's own name to a
@@ -271,6 +365,7 @@ static void put_config(const struct plan *p, const struct host_plan *h, struct b
     size_t seeds = p->adds ? p->folders.gl_pathc : p->host_count;
     buf_append_bytes(out, buf_bytes(&p->common));
     buf_printf(out, "\n# These options describe this host.\n");
+    buf_printf(out, "host-file " HOST_FILE_SERVICE_DIRECTORY "/" HOST_FILE_NAME "\n");
     put_address(out, "listen ", bound, p->port);
     put_address(out, "http ", bound, p->port + 1000);
     if (bound != h->name) put_address(out, "announce ", h->name, p->port);
@@ -288,8 +383,11 @@ static bool plan_certificate(struct plan *p, const char *host)
     buf_append_bytes(&names, buf_bytes(&p->more_names));
     buf_u8(&names, 0);
     bool good = authority_issue(&p->ca, (const char *)names.data, &c);
-    plan_file(p, host, p->renews ? "node.crt.new" : "node.crt", buf_bytes(&c.certificate));
-    plan_file(p, host, p->renews ? "node.key.new" : "node.key", buf_bytes(&c.key));
+    buf_append_bytes(&c.certificate, buf_bytes(&p->link));
+    plan_update(p, host, "node.crt", buf_bytes(&c.certificate));
+    plan_update(p, host, "node.key", buf_bytes(&c.key));
+    plan_update(p, host, "ca.crt", buf_bytes(&p->ca.certificate));
+    if (p->retired.size) plan_update(p, host, "ca.retired", buf_bytes(&p->retired));
     credential_deinit(&c);
     return good;
 }
@@ -300,15 +398,14 @@ static int plan_host(struct plan *p, const struct host_plan *h)
     if (p->renews && access(h->name, F_OK) != 0)
         return cli_fail("this directory has no folder %s; use --add for a new host", h->name);
     if (!plan_certificate(p, h->name)) return EXIT_FAILED;
+    plan_update(p, h->name, "synod.service", bytes_str(deploy_synod_service));
+    plan_update(p, h->name, "install", bytes_str(deploy_install));
     if (p->renews) return EXIT_DONE;
     put_config(p, h, &config);
     plan_file(p, h->name, "synod.conf", buf_bytes(&config));
-    plan_file(p, h->name, "ca.crt", buf_bytes(&p->ca.certificate));
     plan_file(p, h->name, "master.key", buf_bytes(&p->master_key));
     plan_file(p, h->name, "users.acl", buf_bytes(&p->users));
     if (p->environment.size) plan_file(p, h->name, "environment", buf_bytes(&p->environment));
-    plan_file(p, h->name, "synod.service", bytes_str(deploy_synod_service));
-    plan_file(p, h->name, "install", bytes_str(deploy_install));
     return EXIT_DONE;
 }
 
@@ -332,6 +429,8 @@ static int check_name(const char *command, const char *name)
 
 static int parse_hosts(struct plan *p, char **argv, int count)
 {
+    if (count && (p->replaces_ca || p->retires_ca))
+        return cli_usage(argv[0], "a change of the CA concerns all hosts, so name none");
     if (!count && !p->renews)
         return cli_usage(argv[0], "missing HOST; three hosts survive the loss of one");
     if (count > NODE_INITIAL_NODES_MAX && !p->adds && !p->renews)
@@ -381,6 +480,13 @@ static void print_next_steps(const struct plan *p)
            "Then check the cluster from this directory:\n"
            "  . ./admin.env && synod doctor\n",
            AUTHORITY_NODE_DAYS, p->renews ? "" : ", install the package there", p->host[0].name);
+    if (p->replaces_ca)
+        puts("\nThe hosts then trust both CAs. Give ca.crt to the applications, and continue with\n"
+             "  synod init --retire-ca");
+    if (p->retires_ca)
+        puts(
+            "\nThe hosts then reject the old CA. Give the new ca.crt to the applications again, so "
+            "that they do too.");
     if (p->adds || p->renews) return;
     puts("\nKeep this directory, and a copy of it, away from the hosts and the backups:\n"
          "  master.key      Without it, nobody can read the disks or the backups.\n"
@@ -399,18 +505,22 @@ static void print_next_steps(const struct plan *p)
 static int run(struct plan *p)
 {
     int status = p->adds || p->renews ? load_cluster(p) : plan_cluster(p);
+    if (status == EXIT_DONE && p->adds) status = check_zones(p);
+    if (status == EXIT_DONE && p->replaces_ca) status = replace_ca(p);
+    if (status == EXIT_DONE && p->retires_ca) status = retire_ca(p);
     for (size_t i = 0; i < p->host_count && status == EXIT_DONE; i++)
         status = plan_host(p, &p->host[i]);
     if (status == EXIT_DONE) status = write_files(p);
-    for (size_t i = 0; i < 2 * p->host_count && p->renews && status == EXIT_DONE; i++)
-        status = rotate(p->host[i / 2].name, i % 2 ? "node.key" : "node.crt");
+    for (size_t i = 0; i < p->file_count && status == EXIT_DONE; i++)
+        if (p->file[i].replaces) status = rotate(&p->file[i]);
     if (status == EXIT_DONE) print_next_steps(p);
     return status;
 }
 
 static void plan_deinit(struct plan *p)
 {
-    struct buf *texts[] = {&p->common, &p->master_key, &p->users, &p->environment, &p->more_names};
+    struct buf *texts[] = {&p->common,     &p->master_key, &p->users,  &p->environment,
+                           &p->more_names, &p->link,       &p->retired};
     for (size_t i = 0; i < COUNT_OF(texts); i++) buf_deinit(texts[i]);
     for (size_t i = 0; i < p->file_count; i++) buf_deinit(&p->file[i].text);
     credential_deinit(&p->ca);
@@ -439,15 +549,23 @@ int cmd_init(int argc, char **argv)
          .help = "Prepare hosts that join the cluster, with the options in " COMMON_CONFIG "."},
         {"renew", OPTION_FLAG, &p.renews,
          .help = "Issue new certificates and keys, and keep the old ones under other names."},
+        {"replace-ca", OPTION_FLAG, &p.replaces_ca,
+         .help = "Create a new CA, and renew all certificates from it. Hosts and applications that "
+                 "trust only the old CA accept them too."},
+        {"retire-ca", OPTION_FLAG, &p.retires_ca,
+         .help = "Remove the old CA from ca.crt, and renew all certificates."},
         {0}};
     static const struct option_rule rules[] = {
-        {"--backup-target --backup-s3-endpoint --name --port", .excludes = "--add --renew"},
+        {"--backup-target --backup-s3-endpoint --name --port",
+         .excludes = "--add --renew --replace-ca --retire-ca"},
         {"--backup-s3-endpoint", .needs = "--backup-target"},
-        {"--add", .excludes = "--renew"},
+        {"--add", .excludes = "--renew --replace-ca --retire-ca"},
+        {"--replace-ca", .excludes = "--retire-ca"},
         {0}};
     int count;
     key_source_forbid_core_dumps();
     int status = options_parse(&(struct options){usage, table, .rules = rules}, argc, argv, &count);
+    p.renews |= p.replaces_ca || p.retires_ca;
     if (status == EXIT_DONE) status = parse_hosts(&p, argv, count);
     if (status == EXIT_DONE) status = check_backup_target(&p, argv[0]);
     if (status == EXIT_DONE) status = run(&p);

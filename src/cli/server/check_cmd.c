@@ -2,21 +2,26 @@
 #include "cli/commands.h"
 #include "backup/target.h"
 #include "cli/server/addresses.h"
+#include "cli/server/host_file.h"
 #include "cli/server/security.h"
 #include "cli/server/start_check.h"
 
 #include <errno.h>
+#include <fts.h>
 #include <inttypes.h>
 #include <libgen.h>
 #include <pwd.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 /* As in deploy/synod.service. */
 #define SERVICE_CONFIG      "/etc/synod/synod.conf"
 #define SERVICE_ENVIRONMENT "/etc/synod/environment"
 #define SERVICE_USER        "synod"
+
+#define TREE_ENTRIES_MAX 200000 /* a large backup on a network would take minutes */
 
 static const char usage[] =
     "usage: synod check                        Check the installed service\n"
@@ -38,6 +43,7 @@ static int load_environment(void)
     /* The service does not have the variables of this shell. */
     clearenv();
     setenv("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin", 1);
+    setenv("STATE_DIRECTORY", HOST_FILE_SERVICE_DIRECTORY, 1);
     for (char *rest = (char *)text.data, *line; (line = strsep(&rest, "\r\n"));) {
         char *value = line + strspn(line, " \t"), *name = strsep(&value, "=");
         if (!value || *name == '#' || *name == ';') continue;
@@ -50,7 +56,7 @@ static int load_environment(void)
                                                     : EXIT_DONE;
 }
 
-/* systemd creates the service's two directories at its first start. */
+/* systemd creates the service's directories at its first start. */
 static int check_writable(const char *option, const char *path, bool creates_parents,
                           bool is_service)
 {
@@ -60,13 +66,61 @@ static int check_writable(const char *option, const char *path, bool creates_par
     for (int level = 0; access(at, W_OK) != 0; level++, at = dirname(at)) {
         bool is_missing = errno == ENOENT && strcmp(at, ".") != 0;
         if (is_missing && is_service &&
-            (!strcmp(at, "/var/lib/synod") || !strcmp(at, "/var/log/synod")))
+            (!strcmp(at, "/var/lib/synod") || !strcmp(at, "/var/log/synod") ||
+             !strcmp(at, HOST_FILE_SERVICE_DIRECTORY)))
             break;
         if (!is_missing || (level && !creates_parents))
             return cli_fail("%s: cannot write %s: %s; correct the path or its owner", option, at,
                             strerror(errno));
     }
     return EXIT_DONE;
+}
+
+/* A file system keeps lost+found and its snapshots for root. */
+static bool is_foreign_entry(const char *name)
+{
+    return strcmp(name, "lost+found") == 0 || strcmp(name, ".snapshot") == 0 ||
+           strcmp(name, ".zfs") == 0;
+}
+
+/* Root may use any file, so it checks for the owner of the data that none is private to root. */
+static bool is_unusable(const char *path, int access_mode, unsigned user)
+{
+    struct stat st;
+    if (user == geteuid()) return access(path, access_mode) != 0 && errno == EACCES;
+    return lstat(path, &st) == 0 && st.st_uid == 0 && !(st.st_mode & (S_IRWXG | S_IRWXO));
+}
+
+/* Finds what a run as another user has left below `root`. `access_mode` is needed for each file. */
+static int check_tree(const struct server_options *o, const char *option, const char *root,
+                      int access_mode)
+{
+    unsigned user = geteuid() ? geteuid() : start_check_data_owner(o);
+    char *roots[] = {(char *)root, NULL};
+    FTS *walk = fts_open(roots, FTS_PHYSICAL | FTS_COMFOLLOW | FTS_NOCHDIR | FTS_NOSTAT, NULL);
+    int status = EXIT_DONE;
+    size_t count = 0;
+    for (FTSENT *e; walk && !status && count++ < TREE_ENTRIES_MAX && (e = fts_read(walk));) {
+        int mode = e->fts_info == FTS_D ? R_OK | W_OK | X_OK : access_mode;
+        if (e->fts_level == 0 || e->fts_info == FTS_DP) continue;
+        if (is_foreign_entry(e->fts_name))
+            fts_set(walk, e, FTS_SKIP);
+        else if (is_unusable(e->fts_path, mode, user))
+            status = cli_fail("%s: cannot use %s: %s; if a command has run as another user, repair "
+                              "that with `chown -R %u %s`",
+                              option, e->fts_path, strerror(EACCES), user, root);
+    }
+    if (walk) fts_close(walk);
+    return status;
+}
+
+static int check_host_file(const struct server_options *o, bool is_service)
+{
+    char folder[PATH_MAX];
+    if (!*o->host_file) return EXIT_DONE;
+    int status =
+        check_writable("--host-file", dirname(strcpy(folder, o->host_file)), true, is_service);
+    return status == EXIT_DONE ? host_file_check(o, &(uint64_t){0}) : status;
 }
 
 static bool ignore_entry(void *ctx, const struct object_entry *entry)
@@ -111,7 +165,8 @@ static int check_backup_target(const struct server_options *o)
     object_store_close(store);
     if (!had_temporary) (void)rmdir(temporary);
     if (!had_target) (void)rmdir(o->backup_target);
-    return good ? EXIT_DONE : cli_fail("--backup-target: %s", error.text);
+    if (!good) return cli_fail("--backup-target: %s", error.text);
+    return check_tree(o, "--backup-target", o->backup_target, R_OK);
 }
 
 static int check(const struct server_options *o, bool is_service)
@@ -119,6 +174,8 @@ static int check(const struct server_options *o, bool is_service)
     if (security_switch_user(o->user) != EXIT_DONE) return EXIT_FAILED;
     int failures = addresses_check(o) != EXIT_DONE;
     failures += check_writable("--data", o->data_dir, true, is_service) != EXIT_DONE;
+    failures += check_tree(o, "--data", o->data_dir, R_OK | W_OK) != EXIT_DONE;
+    failures += check_host_file(o, is_service) != EXIT_DONE;
     failures += check_writable("--audit-log", o->audit_file, false, is_service) != EXIT_DONE;
     failures += start_check_files(o, true) != EXIT_DONE;
     failures += check_backup_target(o) != EXIT_DONE;

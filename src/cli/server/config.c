@@ -5,12 +5,14 @@
 #include "base/bytes.h"
 #include "cli/key_options.h"
 #include "cli/server/addresses.h"
+#include "cli/server/host_file.h"
 #include "cli/server/redis_conf.h"
 #include "node/core/memory_budget.h"
 #include "ring/colocation.h"
 #include "shard/key_layout.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 static const char *const io_choices[] = {"auto", "uring", "epoll", NULL};
@@ -234,6 +236,10 @@ static void add_security_options(struct buf *all, struct server_options *o, stru
         {"audit-log", OPTION_TEXT, &o->audit_file, .value = "FILE",
          .help = "Append logins, denied commands and administrative changes to this file, as one "
                  "JSON object per line. Default: none."},
+        {"log-size", OPTION_NUMBER, &o->log_bytes_max, 0, INT64_MAX, .value = "SIZE",
+         .unit = QUANTITY_BYTES,
+         .help = "The limit for the audit log, and for --logfile. At half of this size, the file "
+                 "replaces FILE.old, and a new one begins. 0 means no limit. Default: 1gb."},
         {"user", OPTION_TEXT, &o->user, .value = "NAME", .words = true,
          .help = "Switch to this operating system user at startup. In a redis.conf, or if ACL "
                  "rules follow the name, define an ACL user instead, like a line of --aclfile. "
@@ -398,7 +404,7 @@ static int io_threads_parse(struct server_options *o, const char *command, const
 
 struct shape {
     uint64_t groups, replicas, capacity, dead_node_timeout_s;
-    const char *initial_cluster, *seeds;
+    const char *initial_cluster, *seeds, *host_file;
     int bootstrap;
     char announce[OPTION_ADDRESS_MAX];
 };
@@ -410,6 +416,12 @@ static void add_address_options(struct buf *all, struct server_options *o, struc
         {"data", OPTION_TEXT, &o->data_dir, .value = "DIR",
          .help = "The directory for this node's data. Each node needs its own. Required, unless "
                  "--dir or a redis.conf is given. Default: `synod-data` in --dir."},
+        {"host-file", OPTION_TEXT, &s->host_file, .value = "FILE",
+         .help =
+             "A file outside the data's volume, in which the host remembers its cluster. A node "
+             "that misses its data then waits for it, instead of forming an empty cluster. "
+             "Default: " HOST_FILE_SERVICE_DIRECTORY "/" HOST_FILE_NAME " in the systemd "
+             "service, and otherwise none."},
         {"listen", OPTION_ADDRESS, o->listen, .value = "HOST:PORT",
          .help = "The address for client connections. Default: 127.0.0.1:6379."},
         {"peer", OPTION_ADDRESS, o->peer, .value = "HOST:PORT",
@@ -500,11 +512,25 @@ static bool wants_open_peer_port(const struct server_options *o, const struct re
            (!redis->bind || *o->peer || *o->join || shape->initial_cluster || shape->seeds);
 }
 
+/* The service's default needs no line in synod.conf, which release 0.13 would reject. */
+static void choose_host_file(struct server_options *o, const char *given)
+{
+    const char *directories = getenv("STATE_DIRECTORY");
+    if (!given && directories && strstr(directories, HOST_FILE_SERVICE_DIRECTORY))
+        given = HOST_FILE_SERVICE_DIRECTORY "/" HOST_FILE_NAME;
+    snprintf(o->host_file, sizeof o->host_file, "%s", given ? given : "");
+}
+
 static int parse(struct server_options *o, struct options_text *text, int argc, char **argv,
                  bool only_checks)
 {
-    *o = (struct server_options){
-        text, argc, argv, only_checks, .listen = "127.0.0.1:6379", .zone = "default"};
+    *o = (struct server_options){text,
+                                 argc,
+                                 argv,
+                                 only_checks,
+                                 .listen = "127.0.0.1:6379",
+                                 .zone = "default",
+                                 .log_bytes_max = 1u << 30};
     int protected_mode = 1;
     struct shape shape = {.bootstrap = 1, .capacity = 100, .dead_node_timeout_s = 300};
     struct tuning tuning = {.cores = 1,
@@ -535,6 +561,7 @@ static int parse(struct server_options *o, struct options_text *text, int argc, 
     if (status != EXIT_DONE) return status;
 
     strcpy(o->bind_http, o->http);
+    choose_host_file(o, shape.host_file);
     o->groups = (unsigned)shape.groups;
     o->capacity = (unsigned)shape.capacity;
     o->dead_node_timeout_s = (unsigned)shape.dead_node_timeout_s;

@@ -60,6 +60,7 @@ struct server_options {
     bool only_checks; /* They went to server_options_check. */
 
     const char *data_dir;
+    char host_file[PATH_MAX]; /* Empty if the host keeps no record of its cluster (host_file.h). */
     char listen[OPTION_ADDRESS_MAX]; /* The advertised address for clients. */
     char peer[OPTION_ADDRESS_MAX];   /* The advertised address for other nodes. */
     char http[OPTION_ADDRESS_MAX];   /* The advertised address for metrics and health checks. */
@@ -101,6 +102,7 @@ struct server_options {
     const char *fault;         /* A disk fault to inject for tests (host/host.h), or NULL. */
     const char *password, *secret_file, *other_secret_file, *users_file, *audit_file,
         *user;                          /* NULL if not given. */
+    uint64_t log_bytes_max;             /* For the audit log and for --logfile; 0: no limit. */
     char bind_http[OPTION_ADDRESS_MAX]; /* Empty if HTTP is disabled. */
     struct host_tls tls;                /* TLS is off if cert_file is NULL. */
     uint64_t tls_port;                  /* 0 if not given. */

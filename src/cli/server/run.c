@@ -9,7 +9,9 @@
 #include "cli/server/bugs.h"
 #include "cli/server/cgroup.h"
 #include "cli/server/encryption.h"
+#include "cli/server/host_file.h"
 #include "cli/server/lanes.h"
+#include "cli/server/log_limit.h"
 #include "cli/server/redis_files.h"
 #include "cli/server/security.h"
 #include "cli/server/start_check.h"
@@ -50,6 +52,10 @@
  * budget. Point reads use the value cache (node/core/memory_budget.c). */
 #define BLOCK_CACHE_DIVISOR 8
 
+#define TEXT_HOST_FILE                                                                             \
+    "cannot write --host-file, so a start without the data could form an empty cluster; check "    \
+    "its directory's owner and free space"
+
 /* Set by the signal handler. They can be global because a process runs one server. */
 static volatile sig_atomic_t stop_requested, reopen_requested;
 
@@ -88,6 +94,10 @@ struct server {
     struct bugs bugs;
     uint64_t huge_pages_below_bytes; /* 0 once huge pages are disabled */
     uint64_t huge_pages_check_at;
+    uint64_t former_cluster; /* From the host file. */
+    bool has_saved_cluster;
+    int host_file_error;
+    uint64_t files_due_at; /* The next attempt to save that file, and to limit the log file. */
     bool registered, stops_host; /* The supervisor has been sent these events (lanes.h). */
 };
 
@@ -299,26 +309,31 @@ static void log_find(void)
     log_path[size > 0 ? size : 0] = 0;
 }
 
-/* Reopens the log by its path after SIGHUP, and creates the file if it was moved away. Also
- * redirects stderr if that went to the same file. */
-static void log_reopen(void)
+/* Reopens the log by its path, and creates the file if it was moved away. Also redirects stderr if
+ * that went to the same file. Returns false on failure. */
+static bool log_redirect(void)
 {
     struct stat out, err;
-    reopen_requested = 0;
-    if (!*log_path) return;
     int file = open(log_path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0600);
-    if (file < 0) {
-        log_line(NULL, LOG_LEVEL_WARN,
-                 "SIGHUP: cannot reopen the log file, so logging continues in the old file; check "
-                 "the directory's permissions and free space");
-        return;
-    }
+    if (file < 0) return false;
     bool both = fstat(STDOUT_FILENO, &out) == 0 && fstat(STDERR_FILENO, &err) == 0 &&
                 out.st_dev == err.st_dev && out.st_ino == err.st_ino;
     dup2(file, STDOUT_FILENO);
     if (both) dup2(file, STDERR_FILENO);
     close(file);
-    log_line(NULL, LOG_LEVEL_INFO, "SIGHUP: reopened the log file");
+    return true;
+}
+
+static void log_reopen(void)
+{
+    reopen_requested = 0;
+    if (!*log_path) return;
+    if (log_redirect())
+        log_line(NULL, LOG_LEVEL_INFO, "SIGHUP: reopened the log file");
+    else
+        log_line(NULL, LOG_LEVEL_WARN,
+                 "SIGHUP: cannot reopen the log file, so logging continues in the old file; check "
+                 "the directory's permissions and free space");
 }
 
 /* Returns the number of clients that the limit on open files permits. */
@@ -393,6 +408,30 @@ static void report_to_supervisor(struct server *s)
     }
 }
 
+static void remember_cluster(struct server *s, const struct server_options *o)
+{
+    struct ring_row row;
+    if (s->has_saved_cluster || !*o->host_file || o->lanes.self.index || s->host_file_error ||
+        !node_is_active(s->node) || !node_ring_row(s->node, RING_ROW_SETTINGS, 0, &row))
+        return;
+    s->host_file_error = host_file_save(o, row.settings.cluster);
+    s->has_saved_cluster = !s->host_file_error;
+}
+
+static void maintain_files(struct server *s, uint64_t now)
+{
+    const struct server_options *o = s->security.options;
+    int failed = s->host_file_error;
+    if (now >= s->files_due_at) {
+        s->files_due_at = now + 1000000000; /* one second */
+        s->host_file_error = 0;
+        if (o->redis.log_file && log_limit_rotate(STDOUT_FILENO, log_path, o->log_bytes_max) > 0)
+            (void)log_redirect();
+    }
+    remember_cluster(s, o);
+    if (s->host_file_error && !failed) log_line(NULL, LOG_LEVEL_WARN, TEXT_HOST_FILE);
+}
+
 /* Only a reload runs the command that prints the master keys. */
 static uint64_t watch_files(struct server *s, uint64_t now)
 {
@@ -400,6 +439,7 @@ static uint64_t watch_files(struct server *s, uint64_t now)
     const char *problem = s->start_watch.problem;
     if (!*problem && s->encryption.reload_failed && s->encryption.options->keys.command)
         problem = "--encryption-key-command has failed; correct it, and send SIGHUP";
+    if (!*problem && s->host_file_error) problem = TEXT_HOST_FILE;
     strcpy(node_host_info(s->node)->start_problem, problem);
     return due;
 }
@@ -419,6 +459,7 @@ static uint64_t server_end_iteration(void *ctx, uint64_t now)
     security_end_iteration(&s->security, s->node);
     encryption_report(&s->encryption, s->node, now);
     io_threads_report(s);
+    maintain_files(s, now);
     enum log_level level = node_log_level(s->node);
     if (level != log_level_least) log_level_least = level;
     uint64_t due = watch_files(s, now);
@@ -596,6 +637,8 @@ static bool server_open(struct server *s, struct server_options *o, char *error,
         .seeds.list = o->has_seeds ? peers : NULL,
         .seeds.initial_size = (uint32_t)o->initial_size,
         .seeds.never_bootstrap = o->never_bootstrap,
+        .seeds.former_cluster = s->former_cluster,
+        .seeds.host_file = o->host_file,
         .groups = o->groups,
         .colocate = o->colocate,
         .replicas = o->replicas,
@@ -638,8 +681,10 @@ static bool server_open(struct server *s, struct server_options *o, char *error,
     snprintf(s->scratch_path, sizeof s->scratch_path, "%s/reload", o->data_dir);
     close_scratch_engine(s, NULL);
     s->node = node_new(host_io(s->host), &config, error, error_size);
-    if (s->node) encryption_report(&s->encryption, s->node, 0);
-    return s->node != NULL;
+    if (!s->node) return false;
+    encryption_report(&s->encryption, s->node, 0);
+    security_end_iteration(&s->security, s->node); /* Revocations precede the first connection. */
+    return true;
 }
 
 /* Reports readiness to systemd (sd_notify(3)) as soon as the node listens. Waiting until it serves
@@ -701,6 +746,9 @@ void server_run(struct server_options *options)
     log_level_least = options->log_level;
     log_format = options->log_format;
     install_signal_handlers();
+    if (start_check_user(options) != EXIT_DONE ||
+        host_file_check(options, &s.former_cluster) != EXIT_DONE)
+        server_exit(EXIT_FAILED);
     if (is_lane) supervise_lanes(options);
     allocator_tune();
     int status = security_init(&s.security);

@@ -1,5 +1,9 @@
 #include "cli/server/security.h"
+#include "base/hash.h"
+#include "cli/server/log_limit.h"
 #include "host/tls.h"
+#include "node/cluster/access_control.h"
+#include "ring/certificates.h"
 #include "node/frontend/users_file.h"
 #include "crypto/keyring.h"
 #include "base/io_psk.h"
@@ -9,6 +13,7 @@
 #include <fcntl.h>
 #include <grp.h>
 #include <limits.h>
+#include <openssl/sha.h>
 #include <pwd.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -40,8 +45,7 @@ static int write_all(int file, struct bytes text)
     return size < 0 ? -errno : (size_t)size < text.size ? -ENOSPC : 0;
 }
 
-/* Replaces a file atomically with one that only its owner can access. */
-static int file_replace(const char *path, struct bytes text, bool durable)
+int security_replace_file(const char *path, struct bytes text, bool durable)
 {
     char fresh[PATH_MAX + 8];
     snprintf(fresh, sizeof fresh, "%s.new", path);
@@ -59,7 +63,8 @@ static int users_file(void *ctx, bool writes, struct buf *text)
     const struct server_options *o = ((struct security *)ctx)->options;
     const char *path = o->users_file;
     if (!path) return writes ? -ENOENT : (buf_append_bytes(text, bytes_str(o->redis.users)), 0);
-    return writes ? file_replace(path, buf_bytes(text), true) : security_read_file(path, text);
+    return writes ? security_replace_file(path, buf_bytes(text), true)
+                  : security_read_file(path, text);
 }
 
 /* ---- the audit log ---- */
@@ -78,16 +83,30 @@ static void audit_line(void *ctx, struct bytes line)
     buf_append_bytes(&((struct security *)ctx)->audit_lines, line);
 }
 
+/* Returns false if the file is full, and no other one can be started. */
+static bool audit_make_room(struct security *g)
+{
+    int result = log_limit_rotate(g->audit_file, g->options->audit_file, g->options->log_bytes_max);
+    if (result <= 0) return !result;
+    if (!audit_open(g)) return false;
+    g->log(NULL, LOG_LEVEL_WARN,
+           "the audit log has reached half of --log-size, so it has replaced the file with the "
+           "suffix " LOG_LIMIT_SUFFIX "; raise that option or rotate the log more often to keep "
+           "all records");
+    return true;
+}
+
 static void audit_write(struct security *g)
 {
+    bool has_room = audit_make_room(g);
     /* End a partly written line. */
-    if (g->audit_fails) (void)write_all(g->audit_file, BYTES("\n"));
-    bool fails = write_all(g->audit_file, buf_bytes(&g->audit_lines)) != 0;
+    if (g->audit_fails && has_room) (void)write_all(g->audit_file, BYTES("\n"));
+    bool fails = !has_room || write_all(g->audit_file, buf_bytes(&g->audit_lines)) != 0;
     if (fails) g->audit_lost_bytes += g->audit_lines.size;
     if (fails != g->audit_fails)
         g->log(NULL, fails ? LOG_LEVEL_ERROR : LOG_LEVEL_INFO,
                fails ? "cannot write the audit log, so audit records are being lost; check the "
-                       "free space on the disk of --audit-log"
+                       "free space and the permissions of the directory of --audit-log"
                      : "writing to the audit log has resumed");
     g->audit_fails = fails;
     buf_deinit(&g->audit_lines);
@@ -329,7 +348,7 @@ bool security_save_rescue_password(struct security *g)
     SCOPED_BUF file = {0};
     snprintf(path, sizeof path, "%s/" RESCUE_FILE, g->options->data_dir);
     rescue_file_encode(g->master_keys, g->rescue, &file);
-    int failed = file_replace(path, buf_bytes(&file), false);
+    int failed = security_replace_file(path, buf_bytes(&file), false);
     return !failed;
 }
 
@@ -435,6 +454,56 @@ static void warn_if_certificate_expires(struct security *g)
     g->log(NULL, LOG_LEVEL_WARN, line);
 }
 
+/* Sixteen bits reveal a difference, but do not confirm a guessed secret. */
+static uint16_t digest_of(uint64_t hash)
+{
+    return hash ? (uint16_t)(hash_mix(hash) % UINT16_MAX + 1) : 0;
+}
+
+static uint64_t hash_secret(struct bytes secret)
+{
+    uint8_t sum[SHA256_DIGEST_LENGTH];
+    return secret.size ? hash64(bytes_of(SHA256(secret.data, secret.size, sum), sizeof sum), 0) : 0;
+}
+
+static void report_access(struct security *g, struct node_host_info *info)
+{
+    const struct server_options *o = g->options;
+    const struct host_tls_facts *facts = host_tls_facts(g->host);
+    struct host_tls t = o->tls;
+    (void)tls_change(&t, g->tls);
+    const uint64_t hashes[NODE_ACCESS_OPTIONS] = {
+        [NODE_ACCESS_PASSWORD] = o->password ? hash_secret(bytes_str(o->password)) : 0,
+        [NODE_ACCESS_SECRETS] =
+            hash_secret(buf_bytes(&g->secret)) + hash_secret(buf_bytes(&g->other_secret)),
+        [NODE_ACCESS_AUTHORITIES] = facts && (t.cluster || t.client_certs) ? facts->authorities : 0,
+        [NODE_ACCESS_CLIENT_CERTS] = o->tls_only || o->tls_port ? 1 + t.client_certs : 0};
+    for (int i = 0; i < NODE_ACCESS_OPTIONS; i++) info->access_digest[i] = digest_of(hashes[i]);
+    if (!facts) return;
+    memcpy(g->key_id, facts->key_id, sizeof g->key_id);
+    info->key_id = facts->has_wildcard ? NULL : g->key_id;
+    info->key_expiry_s = facts->key_expiry_s;
+}
+
+/* The node's own key is exempt. If all hosts share it, and one was removed before the others had
+ * recorded it, they would otherwise reject each other. */
+static void apply_revocations(struct security *g, const struct node *n)
+{
+    _Static_assert(HOST_KEY_ID_CHARS == CERTIFICATE_ID_CHARS, "the map stores the host's ids");
+    SCOPED_BUF all = {0};
+    SCOPED_BUF others = {0};
+    if (!access_list_revoked(n, &g->revoked_epoch, &all)) return;
+    for (size_t at = 0; at < all.size; at += HOST_KEY_ID_CHARS) {
+        if (memcmp(all.data + at, g->key_id, HOST_KEY_ID_CHARS) != 0)
+            buf_append(&others, all.data + at, HOST_KEY_ID_CHARS);
+        else
+            g->log(NULL, LOG_LEVEL_WARN,
+                   "this node's certificate is revoked, because a removed host has used it; to "
+                   "keep this host, give it a new one");
+    }
+    host_revoke_keys(g->host, buf_bytes(&others));
+}
+
 void security_end_iteration(struct security *g, struct node *n)
 {
     if (g->audit_lines.size) audit_write(g);
@@ -442,6 +511,12 @@ void security_end_iteration(struct security *g, struct node *n)
     info->certificate_expiry_s = g->expiry_s = host_tls_expiry_s(g->host);
     info->audit_lost_bytes = g->audit_lost_bytes;
     info->tls_loads = g->tls_loads;
+    if (g->tls_reported != g->tls_loads + 1) {
+        g->tls_reported = g->tls_loads + 1;
+        g->revoked_epoch = 0;
+        report_access(g, info);
+    }
+    apply_revocations(g, n);
     if (g->expiry_s) warn_if_certificate_expires(g);
 }
 

@@ -28,16 +28,21 @@ struct security {
     bool audit_fails;
     /* The node's advertised host, if its certificate covered that at startup; otherwise empty. */
     char certified_name[OPTION_ADDRESS_MAX];
+    char key_id[HOST_KEY_ID_CHARS + 1]; /* of the certificate in use */
     int64_t warned_s;
     int64_t expiry_s; /* host_tls_expiry_s */
     uint64_t audit_lost_bytes;
-    uint32_t tls_loads; /* as in struct node_host_info */
+    uint32_t tls_loads;     /* as in struct node_host_info */
+    uint32_t tls_reported;  /* one more than tls_loads at the last update of that struct */
+    uint64_t revoked_epoch; /* for access_list_revoked */
 };
 
-/* Any thread may call these three functions. */
+/* Any thread may call these four functions. */
 
 /* Appends a file of less than 512 KiB to `text`. Returns 0 or a negative errno. */
 int security_read_file(const char *path, struct buf *text);
+/* Replaces a file atomically with one that only its owner can access. Returns like the above. */
+int security_replace_file(const char *path, struct bytes text, bool durable);
 /* Checks the secrets, the users, the TLS files and the protection of the peer port. Returns
  * EXIT_DONE, or EXIT_FAILED after printing an error. */
 int security_check(const struct server_options *o);
@@ -63,8 +68,8 @@ bool security_configure(struct security *g, struct host *h, struct node_config *
 /* Writes the rescue password to its file again, under the current master key. Returns false on
  * failure. */
 bool security_save_rescue_password(struct security *g);
-/* Writes buffered audit records and warns if the certificate expires soon. Call it at the end of
- * each event loop iteration, before replies are sent. */
+/* Writes buffered audit records, applies revocations, and warns if the certificate expires soon.
+ * Call it at the end of each event loop iteration, before replies are sent. */
 void security_end_iteration(struct security *g, struct node *n);
 /* Reopens the audit log and reloads the TLS files, after SIGHUP. Failures are logged, and the old
  * files stay in use. */

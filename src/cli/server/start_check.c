@@ -43,6 +43,23 @@ int start_check_files(const struct server_options *o, bool runs_commands)
                                                                       : check_master_keys(o);
 }
 
+unsigned start_check_data_owner(const struct server_options *o)
+{
+    char path[PATH_MAX];
+    struct stat st;
+    snprintf(path, sizeof path, "%s/identity", o->data_dir);
+    return stat(path, &st) == 0 ? st.st_uid : 0;
+}
+
+int start_check_user(const struct server_options *o)
+{
+    unsigned owner = start_check_data_owner(o);
+    if (geteuid() != 0 || o->user || !owner) return EXIT_DONE;
+    return cli_fail("the data in %s belongs to the user with id %u, who could not read the files "
+                    "that root creates; start the service, or add --user NAME",
+                    o->data_dir, owner);
+}
+
 /* ---- on a pool thread ---- */
 
 #define PATHS_FOR_EACH(path, list)                                                                 \

@@ -11,6 +11,12 @@
  * any thread may call it. Returns EXIT_DONE, or another status after printing an error. */
 int start_check_files(const struct server_options *o, bool runs_commands);
 
+/* Returns the id of the user who has created the node's data, or 0 for root and for no data. */
+unsigned start_check_data_owner(const struct server_options *o);
+/* Refuses to run as root on the data of another user, who could not read the new files. Returns
+ * like start_check_files. */
+int start_check_user(const struct server_options *o);
+
 /* The repeated check. Set the first three fields, and zero the rest. */
 struct start_watch {
     const struct server_options *options;

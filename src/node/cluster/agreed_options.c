@@ -96,14 +96,17 @@ struct bytes agreed_options_own(const struct node *n)
 
 /* ---- comparing nodes ---- */
 
-/* The option requirepass applies only while the cluster's default user lacks a password. */
-static bool has_effect(const struct node *n, size_t i, bool on_witness)
+bool agreed_options_password_applies(const struct node *n)
 {
-    if (i != PASSWORD) return i != BACKUP || !on_witness;
     struct users *all = users_decode(buf_bytes(&n->access.row));
     bool is_open = all->user[0]->nopass && all->user[0]->on;
     users_release(all);
     return is_open;
+}
+
+static bool has_effect(const struct node *n, size_t i, bool on_witness)
+{
+    return i == PASSWORD ? agreed_options_password_applies(n) : i != BACKUP || !on_witness;
 }
 
 /* Returns the peer if it is a member whose value of option `i` counts, and otherwise NULL. */

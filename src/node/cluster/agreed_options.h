@@ -25,6 +25,8 @@ const char *agreed_option_name(size_t i);
 /* Returns the cluster's value of option `i`, which is valid until the settings next change. */
 struct bytes agreed_option_recorded(const struct node *n, size_t i);
 
+/* The option requirepass applies only while the cluster's default user lacks a password. */
+bool agreed_options_password_applies(const struct node *n);
 /* Returns this node's list. */
 struct bytes agreed_options_own(const struct node *n);
 

@@ -9,6 +9,7 @@
  * starts. If the file is lost, an initial node falls back on the --initial-cluster addresses, and a
  * node that joined must fetch the map again with --join. */
 #include "node/cluster/cluster.h"
+#include "node/cluster/access_control.h"
 #include "node/cluster/agreed_options.h"
 #include "node/cluster/sickness.h"
 #include "node/core/hosts.h"
@@ -670,5 +671,7 @@ void ring_tick(struct node *n)
     else if (!own_row_is_current(n, node_row(n, n->identity.node))) {
         n->cluster.map.request_pending = true;
         register_self(n);
+    } else {
+        n->cluster.map.request_pending = access_record_certificate(n, on_command_reply, n);
     }
 }

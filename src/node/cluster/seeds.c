@@ -66,6 +66,18 @@ static bool knows_of_cluster(const struct node *n)
     return n->identity.join[0] || (n->cluster.seeds && had_recent_contact(n->cluster.seeds));
 }
 
+/* Returns true if this initial seed has lost the data of a cluster, and has no restored data in its
+ * place. A witness or a later seed has none to restore, so it does not block a restore. */
+static bool misses_its_data(const struct node *n)
+{
+    const struct seeds *s = n->cluster.seeds;
+    if (!s || !n->config.seeds.former_cluster || n->identity.restored || n->identity.witness)
+        return false;
+    for (uint32_t i = 0; i < s->initial_count; i++)
+        if (is_self(&s->probe[i])) return true;
+    return false;
+}
+
 void seeds_on_contact(struct node *n, struct bytes address)
 {
     struct seeds *s = n->cluster.seeds;
@@ -87,7 +99,7 @@ void seeds_on_probe(struct node *n, struct io_conn *c, struct bytes payload)
     struct wire_seed answer = {.disk = id->disk,
                                .cluster = id->cluster,
                                .witness = id->witness,
-                               .knows_of_cluster = knows_of_cluster(n),
+                               .knows_of_cluster = knows_of_cluster(n) || misses_its_data(n),
                                .peer = bytes_str(n->advertised.peer),
                                .restored = id->restored};
     if (n->cluster.seeds) answer.restored_node = n->cluster.seeds->restored_node;
@@ -262,6 +274,12 @@ static bool must_wait(const struct seeds *s, char *why, size_t size)
     const struct probe *p = find_obstacle(s), *misplaced = find_misplaced(s);
     if (n->identity.node || knows_of_cluster(n))
         snprintf(why, size, "this node knows of a cluster, but no seed answers as its member");
+    else if (misses_its_data(n))
+        snprintf(why, size,
+                 "this host belongs to cluster %016llx, but its data directory is empty, and no "
+                 "seed answers as a member; mount the data or restore a backup; to start a new, "
+                 "empty cluster, delete %s on every host, and restart",
+                 (unsigned long long)n->config.seeds.former_cluster, n->config.seeds.host_file);
     else if (n->config.seeds.never_bootstrap)
         snprintf(why, size,
                  "no seed answers as a member, and --bootstrap no forbids a new cluster; start the "

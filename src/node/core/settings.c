@@ -2,7 +2,7 @@
 #include "node/core/event_log.h"
 #include "base/mem.h"
 #include "redis/command/notify.h"
-#include "ring/parameters.h"
+#include "ring/certificates.h"
 
 /* Overrides the current values with the valid entries of a list. */
 static void take_values(struct settings *all, struct bytes list)
@@ -106,16 +106,32 @@ static void note_change(struct node *n, struct parameter p, bool removed)
                   (int)value.size, (const char *)value.data);
 }
 
+/* A joining node has no list yet, and does not report the earlier revocations. */
+static void note_certificate(struct node *n, const struct certificate *c)
+{
+    if (c->state == CERTIFICATE_REVOKED && n->cluster.settings->epoch)
+        node_log_event(n, LOG_LEVEL_INFO, "node",
+                       "the certificate of a removed host is revoked; its key is %s", c->key_id);
+    else if (c->state == CERTIFICATE_OWNED && c->disk == n->identity.disk)
+        node_log(n, LOG_LEVEL_INFO, "this host's certificate is recorded; its key is %s",
+                 c->key_id);
+}
+
 /* Logs how the cluster's new list differs from the old one. At startup, that is the whole list. */
 static void log_changes(struct node *n, struct bytes list)
 {
     const struct settings *all = n->cluster.settings;
     struct parameter p;
+    struct certificate certificate;
     struct bytes other;
     for (struct reader r = reader_of(list); parameters_next(&r, &p);) {
         if (parameters_find(buf_bytes(&all->cluster), p.name, &other) &&
             bytes_equal(other, p.value))
             continue;
+        if (certificate_parse(p, &certificate)) {
+            if (n->lifecycle.started) note_certificate(n, &certificate);
+            continue;
+        }
         note_change(n, p, false);
         const struct bytes *own = settings_violated_bound(n, p.name, p.value);
         if (own) {
@@ -132,7 +148,7 @@ static void log_changes(struct node *n, struct bytes list)
                    overrides ? "overrides this node's option; CONFIG RESET removes it" : "applies");
     }
     for (struct reader r = reader_of(buf_bytes(&all->cluster)); parameters_next(&r, &p);) {
-        if (parameters_find(list, p.name, &other)) continue;
+        if (parameters_find(list, p.name, &other) || certificate_parse(p, &certificate)) continue;
         note_change(n, p, true);
         log_change(n, p, "was removed");
     }

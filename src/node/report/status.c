@@ -3,6 +3,7 @@
 #include "node/core/hosts.h"
 #include "base/mem.h"
 #include "node/core/feature.h"
+#include "node/cluster/access_control.h"
 #include "node/cluster/sickness.h"
 #include "node/cluster/stop_check.h"
 #include "node/cluster/zones.h"
@@ -55,6 +56,7 @@ void status_report(struct node *n, struct wire_report *r)
     struct encryption_status encryption = encryption_status(n);
     r->master_key_id = encryption.master_key_id;
     r->encrypted_ppm = encryption.encrypted_ppm;
+    r->access_digests = access_digests(n);
 }
 
 static void count_groups(const struct node *n, struct wire_report *r)

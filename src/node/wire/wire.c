@@ -275,6 +275,7 @@ bool wire_get_heartbeat_reply(struct bytes payload, struct lease_reply *a)
 
 #define REPORT_HAS_ENCRYPTION 8u    /* a flag: two more fields follow */
 #define REPORT_HAS_ATTEMPT    1024u /* a flag: one more field follows */
+#define REPORT_HAS_DIGESTS    8192u /* a flag: one more field follows */
 #define REPORT_MAY_NOT_RETURN 64u
 #define REPORT_HAS_LAST_COPY  128u
 #define REPORT_HAS_HEALTH     32u /* a flag: the fields of put_health follow */
@@ -327,6 +328,7 @@ void wire_put_report(struct buf *out, const struct wire_report *r)
     if (r->has_last_copy) unfit += REPORT_HAS_LAST_COPY;
     if (r->settled_attempt) unfit += REPORT_HAS_ATTEMPT;
     if (r->master_key_id) unfit += REPORT_HAS_ENCRYPTION;
+    if (r->access_digests) unfit += REPORT_HAS_DIGESTS;
     if (has_health(r)) unfit += REPORT_HAS_HEALTH;
     const uint64_t v[] = {
         r->leads,        r->keys,      r->disk_bytes, r->wal_bytes, r->disk_free_bytes,
@@ -336,6 +338,7 @@ void wire_put_report(struct buf *out, const struct wire_report *r)
         r->wal_space,    unfit};
     for (size_t i = 0; i < COUNT_OF(v); i++) buf_varint(out, v[i]);
     if (r->settled_attempt) buf_varint(out, r->settled_attempt);
+    if (r->access_digests) buf_u64(out, r->access_digests);
     if (has_health(r)) put_health(out, r);
     if (!r->master_key_id) return;
     buf_u64(out, r->master_key_id);
@@ -369,6 +372,7 @@ void wire_get_report(struct reader *in, struct wire_report *r)
     r->has_last_copy = unfit & REPORT_HAS_LAST_COPY;
     r->may_not_return = unfit & REPORT_MAY_NOT_RETURN;
     r->settled_attempt = unfit & REPORT_HAS_ATTEMPT ? reader_varint(in) : 0;
+    r->access_digests = unfit & REPORT_HAS_DIGESTS ? reader_u64(in) : 0;
     if (unfit & REPORT_HAS_HEALTH) get_health(in, r);
     r->master_key_id = unfit & REPORT_HAS_ENCRYPTION ? reader_u64(in) : 0;
     r->encrypted_ppm = r->master_key_id ? reader_bounded(in, 1000000) : 0;

@@ -146,6 +146,7 @@ struct wire_report {
     /* Encryption at rest: the id of its master key, or 0 if it does not
      * encrypt, and the encrypted share of its files. */
     uint64_t master_key_id, encrypted_ppm;
+    uint64_t access_digests;  /* node_host_info.access_digest, the first in the lowest bits */
     uint64_t settled_attempt; /* it needs no receipt up to this attempt (txn/receipt.h) */
 };
 

@@ -533,18 +533,31 @@ static void cmd_map(struct view *v, const struct cmd_args *a, struct reply *out)
     static const struct {
         const char *name;
         void (*fn)(struct view *v, const struct cmd_args *a, struct reply *out);
-    } part[] = {{"boot", map_boot},          {"join", map_join},
-                {"state", map_state},        {"report", map_report},
-                {"target", map_target},      {"born", map_split_done},
-                {"leader", map_leader},      {"split", cmd_group},
-                {"merge", map_merge},        {"sealed", map_sealed},
-                {"open", map_open},          {"merged", map_merged},
-                {"goal", map_goal},          {"level", map_cluster_version},
-                {"users", map_users},        {"master", map_master},
-                {"config", map_config},      {"backup", map_backup},
-                {"custody", map_custody},    {"erasure", map_erasure},
-                {"zones", map_leader_zones}, {"survive", map_survive_zone},
-                {"epoch", map_epoch},        {"retarget", map_target}};
+    } part[] = {{"boot", map_boot},
+                {"join", map_join},
+                {"state", map_state},
+                {"report", map_report},
+                {"target", map_target},
+                {"born", map_split_done},
+                {"leader", map_leader},
+                {"split", cmd_group},
+                {"merge", map_merge},
+                {"sealed", map_sealed},
+                {"open", map_open},
+                {"merged", map_merged},
+                {"goal", map_goal},
+                {"level", map_cluster_version},
+                {"users", map_users},
+                {"master", map_master},
+                {"config", map_config},
+                {"backup", map_backup},
+                {"custody", map_custody},
+                {"erasure", map_erasure},
+                {"zones", map_leader_zones},
+                {"survive", map_survive_zone},
+                {"epoch", map_epoch},
+                {"retarget", map_target},
+                {"certificate", map_certificate}};
     for (size_t i = 0; i < COUNT_OF(part); i++) {
         if (!arg_is(a, 2, part[i].name)) continue;
         part[i].fn(v, a, out);
@@ -646,16 +659,42 @@ static void cmd_group(struct view *v, const struct cmd_args *a, struct reply *ou
                          "TRANSFER id node");
 }
 
-/* SYNOD SET name value */
+static void note_most_replicas(void *ctx, const struct ring_group *g)
+{
+    uint32_t *most = ctx;
+    if (g->state != RING_GROUP_FREE && g->config.count > *most) *most = g->config.count;
+    if (g->target_count > *most) *most = g->target_count;
+}
+
+/* Returns false after an error reply, or if data must first be loaded from disk. */
+static bool check_keeps_copies(struct map_change *c, uint32_t replicas)
+{
+    uint32_t most = 0;
+    if (replicas >= c->settings.replicas) return true;
+    if (!map_visit(c->v, &(struct map_visitor){.group = note_most_replicas, .ctx = &most}))
+        return false;
+    if (most <= replicas) return true;
+    reply_failf(c->out, FAILURE_UNSAFE_CHANGE,
+                "lowering replicas from %u to %u deletes copies of the data, and the cluster then "
+                "survives the loss of %s; to confirm, run `synod set replicas %u --force`",
+                c->settings.replicas, replicas, replicas < 3 ? "no node" : "only one node",
+                replicas);
+    return false;
+}
+
+/* SYNOD SET name value [FORCE] */
 static void cmd_set(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct map_change c;
     int64_t value;
+    bool is_forced = arg_is(a, 2, "replicas") && arg_is(a, 4, "force");
+    if (a->count != 4u + is_forced) return reply_error(out, ERR_SYNTAX);
     if (!map_change_begin(&c, v, out) || map_set_layout(&c, a) || map_set_zones(&c, a) ||
         !arg_i64(&c, a, 3, &value))
         return;
     bool replicas = arg_is(a, 2, "replicas") && value >= 1 && value <= 5;
     if (replicas && !zones_check_replicas(&c, (uint32_t)value)) return;
+    if (replicas && !is_forced && !check_keeps_copies(&c, (uint32_t)value)) return;
     if (replicas)
         c.settings.replicas = (uint32_t)value;
     else if (arg_is(a, 2, "dead-node-timeout-ms") && value >= 1000 && value <= 86400000)
@@ -730,10 +769,10 @@ const struct command ring_commands[] = {
      CMD_FANOUT_NONE, cmd_read_index, "cluster", "synod 0.11", "O(N) for N reported reads",
      "Returns the log position from which a follower may serve reads", "",
      .kind = CMD_IS_READ_INDEX},
-    SYSTEM("set", 4, 0, cmd_set, "Changes a cluster-wide setting",
+    SYSTEM("set", -4, 0, cmd_set, "Changes a cluster-wide setting",
            "<replicas | dead-node-timeout-ms | moves-max | groups | layout-period-ms | split-bytes "
            "| split-busy-percent | survive | "
-           "leader-zones> value"),
+           "leader-zones> value [FORCE]"),
     {"watch", "synod", -3, CMD_INTERNAL | CMD_NOSCRIPT | CMD_READONLY, 2, -1, 1, CMD_FANOUT_NONE,
      multi_watch, "cluster", "synod 0.1", "O(1) for every key",
      "Starts watching keys of one group, and returns their versions", "key [key ...]"},

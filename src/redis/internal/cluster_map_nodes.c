@@ -82,7 +82,8 @@ static bool leaving_refused(struct map_change *c, const struct leaving *l, const
                     "%s node %u would leave %u %ss for groups of %u replicas; add "
                     "another %s first%s",
                     operation, l->named.id, hosts, unit, c->settings.replicas, unit,
-                    hosts ? ", or lower the replica count with `synod set replicas N`" : "");
+                    hosts ? ", or lower the replica count with `synod set replicas N --force`"
+                          : "");
         return true;
     }
     if (l->danger) {
@@ -179,6 +180,8 @@ static void node_remove(struct map_change *c, struct leaving *l)
                     "after the moves have finished",
                     l->moving, id);
     } else if (!l->replica_count) {
+        const struct ring_node *rows = (const void *)l->rows.data;
+        if (!map_revoke_certificates(c, rows, l->rows.size / sizeof *rows)) return;
         set_states(c, l, RING_NODE_REMOVED);
         reply_ok(c->out);
     } else if (l->states & STATE(SERVING)) {

@@ -85,6 +85,12 @@ bool map_check_hold_is_known(struct map_change *c, const struct ring_group *g,
 
 /* The operator's command SYNOD NODE. See cluster_map_nodes.c. */
 void map_node_command(struct view *v, const struct cmd_args *a, struct reply *out);
+/* The internal command `SYNOD MAP CERTIFICATE node key-id expiry-s`, which records that the node
+ * uses this certificate (ring/certificates.h). See cluster_map_certificates.c. */
+void map_certificate(struct view *v, const struct cmd_args *a, struct reply *out);
+/* Revokes the certificates of the nodes `removed`, unless their host stays in the cluster. Returns
+ * false, having written nothing, if data must first be loaded from disk. */
+bool map_revoke_certificates(struct map_change *c, const struct ring_node *removed, size_t count);
 /* Starts or cancels a drain in *n, which the caller must write. For a node that is not live, the
  * change takes effect when it returns. */
 void map_set_drained(const struct map_change *c, struct ring_node *n, bool drained);

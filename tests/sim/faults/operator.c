@@ -225,9 +225,11 @@ static void send_setting(struct operator* o)
     default:
         /* A smaller group may lack a majority if a zone with two of its replicas was just lost. */
         if (o->s->regions)
-            return send_command(o, "SYNOD SET replicas %u", o->s->knobs.replicas == 5 ? 5 : 3);
+            return send_command(o, "SYNOD SET replicas %u FORCE",
+                                o->s->knobs.replicas == 5 ? 5 : 3);
         /* With fewer than three replicas, the fault budget would allow no data loss. */
-        send_command(o, "SYNOD SET replicas %u", o->s->initial_nodes == 5 && draw(o, 0, 1) ? 5 : 3);
+        send_command(o, "SYNOD SET replicas %u FORCE",
+                     o->s->initial_nodes == 5 && draw(o, 0, 1) ? 5 : 3);
         break;
     }
 }

@@ -411,7 +411,7 @@ const steps = {
     await press("Drain node 2");
     await press("Drain node");
     await see("dialog .error", "would leave 2 nodes");
-    redis("SYNOD", "SET", "replicas", 2);
+    redis("SYNOD", "SET", "replicas", 2, "FORCE");
     await press("Drain node");
     await see("tr[data-key='2']", "Draining");
     await press("Stop draining node 2");

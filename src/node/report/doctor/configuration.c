@@ -1,9 +1,12 @@
 /* The findings about mistakes that would strike later: in a node's files, in the options that must
  * agree, and in an upgrade. */
 #include "node/report/doctor/doctor.h"
+#include "node/cluster/access_control.h"
 #include "node/cluster/agreed_options.h"
 #include "node/cluster/reconnect_check.h"
+#include "node/cluster/zones.h"
 #include "node/core/settings.h"
+#include "node/report/encryption_status.h"
 
 /* The detail may quote the node's files, so it needs the right to configure the node. */
 static void add_private_detail(struct diagnosis *d, struct bytes text)
@@ -29,12 +32,67 @@ static void check_restart(struct diagnosis *d)
                    s.cause);
 }
 
+static void check_access_options(struct diagnosis *d)
+{
+    for (enum node_access_option i = 0; i < NODE_ACCESS_OPTIONS; i++) {
+        uint16_t other = access_find_difference(d->node, i);
+        if (other)
+            doctor_add(d, FINDING_ACCESS_DIFFERS, SEVERITY_WARNING, 0,
+                       "nodes %u and %u differ in %s, so one of them may admit a client that the "
+                       "other rejects",
+                       d->self, other, access_option_name(i));
+    }
+}
+
+/* Only the operator knows which key is the new one, so the node with the rarer one is named. */
+static void check_master_keys(struct diagnosis *d)
+{
+    uint64_t key[NODE_POSITIONS + 1], usual = 0;
+    uint16_t id[NODE_POSITIONS + 1];
+    size_t count = 0, most = 0;
+    NODE_FOR_EACH (d->node, i) {
+        const struct peer *p = node_peer(d->node, i);
+        id[count] = i;
+        key[count] = i == d->self        ? encryption_status(d->node).master_key_id
+                     : p && p->out_ready ? p->report.master_key_id
+                                         : 0;
+        count += key[count] != 0;
+    }
+    for (size_t i = 0; i < count; i++) {
+        size_t users = 0;
+        for (size_t k = 0; k < count; k++) users += key[k] == key[i];
+        if (users > most) most = users, usual = key[i];
+    }
+    for (size_t i = 0; i < count; i++)
+        if (key[i] != usual)
+            doctor_add(d, FINDING_KEYS_DIFFER, SEVERITY_WARNING, id[i],
+                       "the node encrypts with master key %016llx, but others with %016llx",
+                       (unsigned long long)key[i], (unsigned long long)usual);
+}
+
+static void check_zones(struct diagnosis *d)
+{
+    const struct node *n = d->node;
+    bool has_zones = false;
+    NODE_FOR_EACH (n, i) has_zones |= node_is_member(n, i) && *node_availability_zone(n, i);
+    NODE_FOR_EACH (n, i) {
+        const struct ring_node *row = node_row(n, i);
+        if (has_zones && ring_node_is_live(row) && row->client[0] && !*node_availability_zone(n, i))
+            doctor_add(d, FINDING_NO_ZONE, SEVERITY_WARNING, i,
+                       "the node has no zone although others have one, so it counts as a further "
+                       "zone, and one real zone may get a majority");
+    }
+}
+
 void doctor_check_configuration(struct diagnosis *d)
 {
     const struct node *n = d->node;
     SCOPED_BUF why = {0};
     struct bytes changing = setting_text(n, SETTING_AGREED_CHANGE);
     check_restart(d);
+    check_access_options(d);
+    check_master_keys(d);
+    check_zones(d);
     if (agreed_options_differ(n, &why)) {
         /* The first word is the option's name. */
         struct bytes words = buf_bytes(&why), name = setting_next_word(&words);

@@ -136,6 +136,14 @@
       "file must verify the certificates of all others.") \
     X(OPTIONS_DIFFER, CONFIGURATION, VIEW, \
       "Give all nodes the same option in their files, and restart them one at a time.") \
+    X(ACCESS_DIFFERS, CONFIGURATION, VIEW, \
+      "Give all nodes the same value in their files. Send SIGHUP after a change of the CA file, " \
+      "and otherwise restart the nodes one at a time.") \
+    X(KEYS_DIFFER, CONFIGURATION, VIEW, \
+      "Give all nodes the same key file, with the new key first, and send SIGHUP to each " \
+      "(docs/how-to/encryption.md).") \
+    X(NO_ZONE, CONFIGURATION, VIEW, \
+      "Set `zone` in the file of node {node}, and restart it.") \
     X(OPTIONS_UNLOCKED, CONFIGURATION, VIEW, \
       "Change the option on all nodes, or run `CONFIG RESET agreed-change`.") \
     X(UPGRADE_UNFINISHED, CONFIGURATION, VIEW, \
