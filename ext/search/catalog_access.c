@@ -61,7 +61,9 @@ bool catalog_permits(struct view *v, const struct cmd_args *a, const struct sche
         if (!covers_prefixes(&one, s, access ? ACL_ACCESS_READ_WRITE : ACL_ACCESS_READ, &prefix))
             continue;
         if (access != CATALOG_DELETES) return true;
-        missing = !may_delete(&one, prefix) ? "del" : !may_delete_all(&one, s) ? "delmatch" : NULL;
+        missing = !may_delete(&one, prefix)  ? "del"
+                  : !may_delete_all(&one, s) ? "delmatch *"
+                                             : NULL;
         if (!missing) return true;
     }
     if (out && missing)

@@ -834,3 +834,19 @@ TEST(tracking_reaches_neither_another_user_nor_an_unauthenticated_connection)
     buf_deinit(&id);
     cluster_deinit(&c);
 }
+
+TEST(a_user_that_cannot_flush_cannot_delete_all_keys_by_pattern)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    struct client *admin = client_open(&c, 0), *k = client_open(&c, 0);
+    client_check(admin, "ACL SETUSER app on nopass ~* +@all -flushdb", "+OK\r\n");
+    client_check(admin, "MSET a 1 b 2", "+OK\r\n");
+    client_check(k, "AUTH app x", "+OK\r\n");
+    expect_prefix(k, "DELMATCH *", "-NOPERM");
+    expect_prefix(k, "DELMATCH ***", "-NOPERM");
+    client_check(k, "DELMATCH a*", ":1\r\n");
+    client_check(admin, "ACL SETUSER app +flushdb", "+OK\r\n");
+    client_check(k, "DELMATCH *", ":1\r\n");
+    cluster_deinit(&c);
+}

@@ -1174,8 +1174,8 @@ TEST(dd_of_an_index_over_all_keys_needs_delmatch)
     add_documents(&f, "d:", 1);
     client_check(f.k, "ACL SETUSER u on >secret +@all -delmatch ~*", OK);
     client_check(f.k, "AUTH u secret", OK);
-    expect_reply(&f, "FT.DROPINDEX all DD", "'delmatch'");
-    expect_reply(&f, "EVAL \"return redis.call('ft.drop', 'all')\" 0", "'delmatch'");
+    expect_reply(&f, "FT.DROPINDEX all DD", "'delmatch *'");
+    expect_reply(&f, "EVAL \"return redis.call('ft.drop', 'all')\" 0", "'delmatch *'");
     client_check(f.k, "EXISTS d:0", ":1\r\n");
     client_check(f.k, "FT.DROPINDEX all", OK);
     client_check(f.k, "FT.DROPINDEX ix DD", OK);

@@ -75,13 +75,28 @@ static struct denial check_keys(const struct selector *s, const struct command *
     return j.denial;
 }
 
+static bool allows_command(const struct selector *s, const struct command *c)
+{
+    size_t index = command_index(c);
+    return s->commands[index / 64] >> index % 64 & 1;
+}
+
+static bool matches_every_key(struct bytes pattern)
+{
+    size_t stars = 0;
+    while (stars < pattern.size && pattern.data[stars] == '*') stars++;
+    return stars && stars == pattern.size;
+}
+
 static struct denial check_selector(const struct selector *s, const struct command *c,
                                     const struct cmd_args *a, uint8_t db)
 {
-    size_t index = command_index(c);
-    if (!(s->commands[index / 64] >> index % 64 & 1) &&
-        !(a->count > 1 && allows_first_arg(s, c, a->v[1])))
+    if (!allows_command(s, c) && !(a->count > 1 && allows_first_arg(s, c, a->v[1])))
         return (struct denial){DENIED_COMMAND, c};
+    /* DELMATCH * is a flush, which rules that were written for Redis deny under another name. */
+    if (c->fanout == CMD_FANOUT_DELETE && a->count > 1 && matches_every_key(a->v[1]) &&
+        !allows_command(s, command_named("flushdb")))
+        return (struct denial){DENIED_COMMAND, command_named("flushdb")};
     /* the wrapped command is checked separately */
     if (c->kind == CMD_IS_IDEMPOTENT) return (struct denial){0};
     if (~s->databases && (acl_required_global_access(c) & ACL_ACCESS_ALL_DATABASES ||
