@@ -1,7 +1,5 @@
 #include "ring/certificates.h"
 
-#include <stdio.h>
-
 #define NAME_SIZE (sizeof PARAMETER_KEY_PREFIX + CERTIFICATE_ID_CHARS)
 
 bool certificate_parse(struct parameter p, struct certificate *out)
@@ -33,9 +31,9 @@ bool certificates_find(struct bytes list, const char *key_id, struct certificate
 
 void certificates_append(struct buf *list, const struct certificate *c)
 {
-    char name[NAME_SIZE];
+    char name[NAME_SIZE] = PARAMETER_KEY_PREFIX;
     SCOPED_BUF value = {0};
-    snprintf(name, sizeof name, PARAMETER_KEY_PREFIX "%s", c->key_id);
+    memcpy(name + strlen(PARAMETER_KEY_PREFIX), c->key_id, CERTIFICATE_ID_CHARS);
     buf_varint(&value, c->state);
     buf_u64(&value, c->disk);
     buf_varint(&value, (uint64_t)c->expiry_s);
