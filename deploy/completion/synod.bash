@@ -12,7 +12,7 @@ _synod_lookup() {
     'synod check') words_='' ;;
     'synod check --') words_='--help' ;;
     'synod server') words_='' ;;
-    'synod server --') words_='--help --data --listen --peer --lane-port --sentinel-port --http --http-hosts --announce --zone --seeds --initial-size --bootstrap --witness --hold-cluster-version --no-client-handoff --restored-from-backup --groups --replicas --colocate --capacity --dead-node-timeout --profile --cores --memory --wal-segment-size --databases --scripting --io --io-threads --read-mode --redirect --log-level --log-format --encryption-allow-core-dumps --fault --command-fault --slow-timers --config --backup-target --backup-s3-endpoint --backup-s3-region --backup-s3-profile --dir --bind --port --unixsocket --unixsocketperm --unixsocketgroup --logfile --pidfile --acl-users --enable-debug-command --requirepass --secret-file --other-secret-file --encryption-key-file --encryption-key-command --aclfile --audit-log --user --tls-port --tls-sentinel-port --tls-only --tls-cluster --tls-cert-file --tls-key-file --tls-key-file-pass --tls-ca-cert-file --tls-crl-file --tls-protocols --tls-ciphers --tls-ciphersuites --tls-prefer-server-ciphers --tls-auth-clients --tls-auth-clients-user --protected-mode' ;;
+    'synod server --') words_='--help --data --listen --peer --lane-port --sentinel-port --http --http-hosts --announce --moved-from --address-check --zone --seeds --initial-size --bootstrap --witness --hold-cluster-version --no-client-handoff --restored-from-backup --groups --replicas --colocate --capacity --dead-node-timeout --profile --cores --memory --wal-segment-size --databases --scripting --io --io-threads --read-mode --redirect --log-level --log-format --encryption-allow-core-dumps --fault --command-fault --slow-timers --config --backup-target --backup-s3-endpoint --backup-s3-region --backup-s3-profile --dir --bind --port --unixsocket --unixsocketperm --unixsocketgroup --logfile --pidfile --acl-users --enable-debug-command --requirepass --secret-file --other-secret-file --encryption-key-file --encryption-key-command --aclfile --audit-log --user --tls-port --tls-sentinel-port --tls-only --tls-cluster --tls-cert-file --tls-key-file --tls-key-file-pass --tls-ca-cert-file --tls-crl-file --tls-protocols --tls-ciphers --tls-ciphersuites --tls-prefer-server-ciphers --tls-auth-clients --tls-auth-clients-user --protected-mode' ;;
     'synod server --data') words_='' ;;
     'synod server --listen') words_='' ;;
     'synod server --peer') words_='' ;;
@@ -21,6 +21,8 @@ _synod_lookup() {
     'synod server --http') words_='' ;;
     'synod server --http-hosts') words_='' ;;
     'synod server --announce') words_='' ;;
+    'synod server --moved-from') words_='' ;;
+    'synod server --address-check') words_='no yes ' ;;
     'synod server --zone') words_='' ;;
     'synod server --seeds') words_='' ;;
     'synod server --initial-size') words_='' ;;

@@ -1,6 +1,7 @@
 /* One iteration of the node's event loop: fire the due timers, propose the evaluated writes, write
  * the WAL and release replies. */
 #include "node/coordinator/commit/txn_commit.h"
+#include "node/cluster/address.h"
 #include "node/cluster/reconnect_check.h"
 #include "node/cluster/invariants.h"
 #include "node/core/feature.h"
@@ -121,6 +122,7 @@ void node_on_timer(struct timer *a)
     placement_driver_tick(n);
     seeds_tick(n);
     reconnect_check_tick(n);
+    address_tick(n);
     if (n->lifecycle.dead) return;
     join_tick(n);
     health_tick(n);

@@ -1,6 +1,7 @@
 /* Startup and teardown of a node: recovers its state, initializes its modules and connects their
  * hooks. */
 #include "node/loop.h"
+#include "node/cluster/address.h"
 #include "node/cluster/agreed_options.h"
 #include "node/cluster/reconnect_check.h"
 #include "node/core/event_log.h"
@@ -257,6 +258,7 @@ static bool wants_shared_ports(const struct node *n, bool is_member)
 static void on_joined(struct node *n)
 {
     char error[512];
+    if (n->config.lanes.self.index) address_check_move(n);
     if (!n->listeners.client && !n->frontend.shutdown.stopping && wants_shared_ports(n, true) &&
         !listen_for_clients(n, error, sizeof error))
         node_fatal(n, "%s", error);
@@ -400,6 +402,7 @@ struct node *node_new(struct io *io, const struct node_config *config, char *err
     if (!auth_init(n, error, error_size)) goto fail;
     if (!identity_open(n, &fresh, error, error_size) || !open_state(n, error, error_size))
         goto fail;
+    address_init(n);
     pubsub_init(n);
     bool has_map =
         n->identity.node && n->cluster.map.known; /* otherwise fetch it from any known node */
@@ -414,9 +417,10 @@ struct node *node_new(struct io *io, const struct node_config *config, char *err
             goto fail;
     if (wants_shared_ports(n, has_map) && !listen_for_clients(n, error, error_size)) goto fail;
     if (has_map) node_on_id_assigned(n);
-    if (has_map && n->identity.bootstrapped && !n->identity.rolled_back)
+    bool may_participate = !n->identity.rolled_back && !address_must_wait(n);
+    if (has_map && n->identity.bootstrapped && may_participate)
         node_start_participating(n);
-    else if (bootstrap_was_seeded(&n->identity) && !n->identity.rolled_back)
+    else if (bootstrap_was_seeded(&n->identity) && may_participate)
         bootstrap_finish(n);
     io->client = (struct io_client){loop_iterate, n};
     n->lifecycle.started = true;
@@ -480,6 +484,7 @@ void node_free(struct node *n)
     handshake_free(n);
     seeds_free(n);
     reconnect_check_free(n);
+    address_free(n);
     join_free(n);
     join_free_requests(n);
     peers_free(n);

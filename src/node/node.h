@@ -197,12 +197,21 @@ struct node_seeds {
     bool never_bootstrap;
 };
 
+/* What a node knows of its advertised peer address (cluster/address.h). */
+struct node_address {
+    const char *host;       /* in the other lanes: the address of lane 0; may be NULL */
+    const char *moved_from; /* the host's previous address, or its host part; may be NULL */
+    bool is_local;          /* the address is known to be the one that the node listens on */
+    bool is_unchecked;      /* the operator guarantees that no copy of this host is started */
+};
+
 struct keyring;
 
 struct node_config {
     const char *listen; /* advertised client address, "host:port" */
     const char *peer;   /* advertised address for other nodes */
     struct node_bind bind;
+    struct node_address address;
     uint16_t sentinel_port[2]; /* advertised, without and with TLS; 0: none */
     const char *http;          /* advertised HTTP address, for display only; may be NULL */
     const char *zone;          /* failure domain; may be NULL */

@@ -24,6 +24,7 @@ unit_files = [
   'test_colocation.c',
   'test_commit_ts.c',
   'test_contain.c',
+  'test_copies.c',
   'test_databases.c',
   'test_columns.c',
   'test_db_snapshot.c',
@@ -158,6 +159,9 @@ endforeach
 
 test('node_read_index_model', executable('read_index_model', 'read_index_model.c',
   include_directories: test_inc, dependencies: base_dep), suite: 'explorer', timeout: 300)
+
+test('node_copies_model', executable('copies_model', 'copies_model.c',
+  include_directories: test_inc, dependencies: [node_extensions, node_dep]), suite: 'explorer', timeout: 300)
 
 # These programs print the reference pages for INFO, the metrics and CONFIG; see tools/reference.
 info_reference = executable('info_reference', 'info_reference.c', dependencies: [node_extensions, node_dep])

@@ -1,5 +1,5 @@
-/* A node may change its address. Its disk proves its identity, and it announces the new address to
- * its peers. */
+/* A node may change its address. The operator confirms the move, and the node announces the new
+ * address to its peers. */
 #include "cluster.h"
 
 #include "node/core/core.h"
@@ -8,7 +8,9 @@ static void change_address(struct cluster *c, uint32_t node, uint32_t port,
                            const char *initial_cluster)
 {
     struct member *m = &c->member[node];
+    static char before[CLUSTER_MAX][sizeof m->peer];
     cluster_kill(c, node);
+    m->config.address.moved_from = strcpy(before[node], m->peer);
     snprintf(m->peer, sizeof m->peer, "10.0.0.%u:%u", node + 1, port);
     m->config.initial_cluster = initial_cluster;
 }
@@ -58,7 +60,7 @@ TEST(a_cluster_reconnects_after_all_nodes_change_their_addresses)
     cluster_deinit(&c);
 }
 
-TEST(one_node_changes_its_address_without_any_reconfiguration)
+TEST(one_node_changes_its_address_without_reconfiguring_the_others)
 {
     struct cluster c;
     cluster_init(&c, 3, 6, 3);

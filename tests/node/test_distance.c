@@ -294,7 +294,7 @@ static void recover_over_thin_link(bool by_snapshot)
         cluster_start(&c, i);
     }
     cluster_settle(&c);
-    cluster_run(&c, 3000);
+    cluster_run(&c, 3020);
     cluster_kill(&c, 2);
     uint32_t leader = cluster_leader(&c, 0);
     (void)write_steadily(client_open(&c, leader), WRITES, 1000, VALUE_BYTES);

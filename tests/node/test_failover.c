@@ -662,7 +662,7 @@ TEST(a_deposed_leader_resends_lost_writes_before_any_kind_of_command, CI)
 /* The write spends part of its deadline without a leader, and the rest behind a lock. */
 TEST(a_resent_write_that_waits_until_its_deadline_is_known_not_to_have_run)
 {
-    for (uint32_t outage_ms = 3000; outage_ms <= 9000; outage_ms += 6000) {
+    for (uint32_t outage_ms = 3000; outage_ms <= 8000; outage_ms += 5000) {
         struct fixture f;
         set_up(&f, 3, 1);
         struct client *holder = client_open(&f.c, f.leader);

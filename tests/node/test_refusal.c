@@ -35,7 +35,8 @@ TEST(refusals_are_compatible_with_the_previous_release)
         [REFUSAL_DISPENSABLE] = "SPARED node 3 has lost acknowledged writes",
         [REFUSAL_INVALID] = "ERR the cluster secrets differ",
         [REFUSAL_CLUSTER_FULL] = "FULL cannot join",
-        [REFUSAL_ADDRESS_IN_USE] = "INUSE node 3 is still running"};
+        [REFUSAL_ADDRESS_IN_USE] = "INUSE node 3 is still running",
+        [REFUSAL_UNREACHED] = "UNREACHED its address does not lead to it"};
     SCOPED_BUF frame = {0};
     for (enum refusal_code code = 0; code < REFUSAL_CODES; code++) {
         struct refusal r = refusal_get(bytes_str(texts[code]));

@@ -1,5 +1,8 @@
 /* The remedies for findings about nodes, disks and clocks (remedy.h). */
+#include "copies.h"
 #include "remedy.h"
+
+#include "node/core/core.h"
 #include "redis/command/command.h"
 
 #define MB 1000000ull
@@ -122,6 +125,32 @@ REMEDY(ROLLED_BACK, a_rolled_back_node_rejoins_once_the_others_are_back, CI)
     remedy_follow(r, "Bring back the other nodes");
     cluster_start(r->c, 0);
     expect_ok(r);
+}
+
+REMEDY(COPY_REJECTED, a_clone_is_reported_until_it_stops)
+{
+    remedy_start(r, 3);
+    cluster_start(r->c, add_clone(r->c, 1));
+    remedy_await(r, 15);
+    remedy_follow(r, "stop it");
+    cluster_kill(r->c, 3);
+}
+
+REMEDY(ADDRESS_UNPROVEN, a_host_at_a_new_address_waits_until_the_move_is_confirmed)
+{
+    remedy_start(r, 3);
+    struct member *m = &r->c->member[r->at = 1];
+    cluster_kill(r->c, 1);
+    m->config.peer = "10.0.0.2:18000";
+    cluster_start(r->c, 1);
+    remedy_await(r, 15);
+    assert_non_null(strstr(r->text, "--moved-from 10.0.0.2:17000"));
+    remedy_follow(r, "restart it with `--moved-from`");
+    cluster_kill(r->c, 1);
+    m->config.address.moved_from = "10.0.0.2:17000";
+    cluster_start(r->c, 1);
+    remedy_await_clear(r);
+    assert_true(node_is_reachable(r->c->member[0].node, 2));
 }
 
 REMEDY(NODE_REJECTED, a_node_with_another_secret_gets_the_right_one)

@@ -82,6 +82,7 @@ if is_variable('synod')
     'scripts': [],
     'standby': [],
     'standby_load': [],
+    'copies': [],
     'disk_rollback': [],
     'small': [],
     'snapshot_transfer': [],

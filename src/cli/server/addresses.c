@@ -227,6 +227,10 @@ int addresses_resolve(struct server_options *o, const char *command, const char 
     for (size_t i = 0; i < 3; i++)
         if (is_wildcard(advertised[i])) put_host(advertised[i], host);
     if (o->initial_self < o->initial_count) strcpy(o->peer, o->initial_cluster[o->initial_self]);
+    /* The node can probe a name itself without delaying its start, unless the peer port is closed
+     * for lack of a secret. */
+    bool may_resolve = is_numeric(o->peer) || (!o->secret_file && o->backup_target);
+    o->address_is_local = !*announce || (may_resolve && is_own_address(o->peer, o->bind_peer));
     return EXIT_DONE;
 }
 

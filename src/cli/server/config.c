@@ -399,7 +399,7 @@ static int io_threads_parse(struct server_options *o, const char *command, const
 struct shape {
     uint64_t groups, replicas, capacity, dead_node_timeout_s;
     const char *initial_cluster, *seeds;
-    int bootstrap;
+    int bootstrap, address_check;
     char announce[OPTION_ADDRESS_MAX];
 };
 
@@ -432,6 +432,13 @@ static void add_address_options(struct buf *all, struct server_options *o, struc
         {"announce", OPTION_ADDRESS, s->announce, .value = "HOST:PORT",
          .help = "The client address to advertise if it differs from --listen, for example behind "
                  "NAT. Other nodes use its host too. Default: the --listen address."},
+        {"moved-from", OPTION_TEXT, &o->moved_from, .value = "HOST[:PORT]", .rare = true,
+         .help = "Confirm that this host had that peer address before, and is not a copy. "
+                 "Default: none."},
+        {"address-check", OPTION_CHOICE, &s->address_check, .choices = no_yes_choices,
+         .value = "yes|no", .rare = true,
+         .help = "With no, the host needs no --moved-from, and is backed up even if it cannot "
+                 "reach its own address. Never start a copy of such a host. Default: yes."},
         {"zone", OPTION_TEXT, &o->zone, .value = "NAME",
          .help = "The node's failure zone, such as a rack or data center. Each group's replicas "
                  "are spread over zones. Default: a zone named \"default\"."},
@@ -506,7 +513,8 @@ static int parse(struct server_options *o, struct options_text *text, int argc, 
     *o = (struct server_options){
         text, argc, argv, only_checks, .listen = "127.0.0.1:6379", .zone = "default"};
     int protected_mode = 1;
-    struct shape shape = {.bootstrap = 1, .capacity = 100, .dead_node_timeout_s = 300};
+    struct shape shape = {
+        .bootstrap = 1, .address_check = 1, .capacity = 100, .dead_node_timeout_s = 300};
     struct tuning tuning = {.cores = 1,
                             .scripting = 1,
                             .io = SERVER_IO_AUTO,
@@ -539,6 +547,7 @@ static int parse(struct server_options *o, struct options_text *text, int argc, 
     o->capacity = (unsigned)shape.capacity;
     o->dead_node_timeout_s = (unsigned)shape.dead_node_timeout_s;
     o->never_bootstrap = !shape.bootstrap;
+    o->address_is_unchecked = !shape.address_check;
     o->protected_mode = protected_mode;
     o->peer_port_unprotected = wants_open_peer_port(o, &redis, &shape);
     return server_options_finish(o, argv[0], shape.initial_cluster, shape.seeds, shape.announce,

@@ -49,7 +49,7 @@ struct server_lanes {
     char rescue[RESCUE_PASSWORD_CHARS + 1];
     /* Strings that the options and the node's configuration point to. */
     char data_dir[PATH_MAX], listen[OPTION_ADDRESS_MAX], bind[2][OPTION_ADDRESS_MAX];
-    char peer[RING_LANES_MAX][OPTION_ADDRESS_MAX];
+    char peer[RING_LANES_MAX][OPTION_ADDRESS_MAX], host_peer[OPTION_ADDRESS_MAX];
 };
 
 struct server_options {
@@ -116,6 +116,8 @@ struct server_options {
     /* True if the operator declared that all nodes were restored from backups. A data directory
      * with an older state than the node once had is then accepted instead of rejected. */
     bool restored_from_backup;
+    const char *moved_from; /* as in struct node_address, like the next two */
+    bool address_is_local, address_is_unchecked;
     uint8_t databases; /* 0 for the default. */
     struct redis_options redis;
     struct bytes startup_settings; /* For node_config.startup_settings. */

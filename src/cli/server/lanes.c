@@ -152,6 +152,7 @@ void lanes_configure(struct server_options *o, struct node_config *c)
     if (c->bind.tls) c->bind.lane[1] = shifted_copy(l->bind[1], c->bind.tls, shift);
     find_local_peers(l, c->bind.peer, &c->lanes);
     if (!l->self.index) return;
+    c->address.host = shifted_copy(l->host_peer, o->peer, -peer_shift(l, l->self.index));
     c->join = l->peer[0];
     c->initial_cluster = NULL;
     c->seeds = (struct node_seeds){0};

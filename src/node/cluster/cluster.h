@@ -74,6 +74,16 @@ struct peer_auth *handshake_auth_of(const struct node *n, const struct io_conn *
 bool handshake_on_receiver(struct node *n, const struct io_conn *c, struct bytes payload);
 /* Returns true if an incoming connection with TLS is not meant for this node. */
 bool handshake_is_misdirected(const struct node *n, const struct io_conn *c);
+/* Pauses an incoming connection, whose HELLO from run `run` of node `id` stays unconsumed. It
+ * resumes once this node has reached that run, and is rejected if that takes too long. */
+void handshake_hold(struct node *n, struct io_conn *c, uint16_t id, uint64_t run);
+bool handshake_is_held(const struct node *n, const struct io_conn *c);
+/* Returns true if this node has sent its HELLO while it held the connection. */
+bool handshake_is_answered(const struct node *n, const struct io_conn *c);
+/* Closes the connections that the run has opened before `c`, if they were held. */
+void handshake_close_earlier(struct node *n, const struct io_conn *c, uint64_t run);
+/* Answers, resumes or rejects the connections that are held. */
+void handshake_review_held(struct node *n);
 /* Sends an error to a connection that failed authentication, and logs a rate-limited warning. */
 void handshake_reject(struct node *n, struct io_conn *c);
 /* Returns true at most once in 10 s. A rejected node keeps reconnecting, so callers use this to
@@ -204,12 +214,13 @@ void health_rebalance_leaders(struct node *n);
 /* Starts joining an existing cluster through the seeds or config.join. Returns false with a message
  * in `error` if no address is known. */
 bool join_start(struct node *n, char *error, size_t error_size);
-/* Sends or retries the join request until this node has become a member. */
+/* Sends or retries the join request until this node has become a member, and times out the probes
+ * of other nodes' requests. */
 void join_tick(struct node *n);
 void join_free(struct node *n);
-/* Handles a new node's request to join the cluster. Obtains a node id from the metadata group
- * (group 0), and later replies on connection `c` with the id and the cluster map (the record of all
- * nodes and groups), or with an error. */
+/* Handles a new node's request to join the cluster. Checks that its address leads to it, obtains a
+ * node id from the metadata group (group 0), and later replies on connection `c` with the id and
+ * the cluster map (the record of all nodes and groups), or with an error. */
 void join_on_request(struct node *n, struct io_conn *c, struct bytes payload);
 /* Must be called when an incoming connection closes, so that no join reply is written to it. */
 void join_conn_lost(struct node *n, struct io_conn *c);
@@ -254,6 +265,9 @@ void rollback_reject_peer(struct node *n, struct io_conn *c, struct peer *p,
  * state, or this node was rejected as an initial member but can join through a seed instead.
  * Returns false for any other rejection. */
 bool rollback_on_rejected(struct node *n, struct peer *p, const struct refusal *why);
+/* Returns true if the HELLO comes from a process that this node has reached at the peer's address,
+ * or from one that knows of its own rollback. */
+bool rollback_may_check(const struct node *n, const struct peer *p, const struct wire_hello *h);
 /* Saves another node's data directory id and incarnation (the id of its current process run), taken
  * from its handshake, in this node's identity file. This lets this node detect later that the other
  * node's disk was lost or reverted. `disk` is the directory id known so far, or 0. If anything
@@ -331,6 +345,8 @@ void peers_tick(struct node *n);
  * change. */
 bool peers_changed(struct node *n);
 void peers_free(struct node *n);
+/* Writes this node's HELLO for node `to`. The records of peers must be durable. */
+void peers_send_hello(struct node *n, struct io_conn *c, uint16_t to);
 /* The I/O handler for connections that are accepted on the peer port. */
 extern const struct io_handler peer_in_handler;
 /* Called when the ids received in other nodes' handshakes have been saved to disk. Completes the

@@ -25,6 +25,12 @@ bool rollback_detect(const struct node *n, const struct peer *p, const struct wi
     return !identity_admits(&n->identity, &claim, p->wal_synced);
 }
 
+bool rollback_may_check(const struct node *n, const struct peer *p, const struct wire_hello *h)
+{
+    struct identity_claim claim = claim_of(h);
+    return !h->history.id[0] || identity_is_reached(&n->identity, &claim, p->claims.reached_run);
+}
+
 /* ---- recording peers ---- */
 
 /* A peer's rejection of this node. */

@@ -1,8 +1,15 @@
 /* Tracks incoming connections on the peer port that have not yet identified their node. No frame is
  * accepted from such a connection until it has proved that it knows the cluster secret
- * (peer_tls.h, wire/peer_auth.h). */
+ * (peer_tls.h, wire/peer_auth.h).
+ *
+ * A copy of a machine knows the secret too. A connection from a new process is therefore *held*
+ * until this node has dialled the peer's address, and has found the same process there. Until then
+ * it is not read, so it can neither vote, nor be recorded, nor reject anyone. It does receive this
+ * node's HELLO, because the other end may be holding this node's connection likewise. */
 #include "node/cluster/cluster.h"
+#include "node/cluster/address.h"
 #include "node/cluster/peer_tls.h"
+#include "node/core/rtt.h"
 #include "base/assert.h"
 #include "base/mem.h"
 
@@ -16,6 +23,10 @@ struct pending_conn {
     struct io_conn *conn;
     struct peer_auth auth;
     uint16_t receiver; /* with TLS: the node that the other end has dialled; 0: not received */
+    uint16_t sender;   /* the node in its HELLO, if it was ever held */
+    uint64_t run;      /* the random id of that node's incarnation; 0: it was never held */
+    uint64_t held_at;
+    bool is_held, is_answered;
 };
 
 static struct pending_conn *pending_conn_of(const struct node *n, const struct io_conn *c)
@@ -37,12 +48,17 @@ void handshake_remove(struct node *n, const struct io_conn *c)
     mem_free(v);
 }
 
-static void close_oldest(struct node *n)
+static void close_pending(struct node *n, struct io_conn *c, bool flush)
 {
-    struct io_conn *c = LIST_OF(n->cluster.handshake.pending.next, struct pending_conn, link)->conn;
     handshake_remove(n, c);
     join_conn_lost(n, c);
-    io_conn_close(c, false);
+    io_conn_close(c, flush);
+}
+
+static void close_oldest(struct node *n)
+{
+    close_pending(n, LIST_OF(n->cluster.handshake.pending.next, struct pending_conn, link)->conn,
+                  false);
 }
 
 void handshake_accept(struct node *n, struct io_conn *c)
@@ -86,6 +102,93 @@ void handshake_reject(struct node *n, struct io_conn *c)
     if (handshake_may_warn(n))
         node_log(n, LOG_LEVEL_WARN, "rejected the peer connection from %s: " TEXT_SECRET_MISMATCH,
                  c->peer);
+}
+
+/* ---- held connections ---- */
+
+/* A paused connection does not report its end. If it resumed after its successor, it would replace
+ * that. */
+void handshake_close_earlier(struct node *n, const struct io_conn *c, uint64_t run)
+{
+    struct list *all = &n->cluster.handshake.pending;
+    for (struct list *l = all->next, *next; l != all; l = next) {
+        struct pending_conn *v = LIST_OF(l, struct pending_conn, link);
+        next = l->next;
+        if (run && v->run == run && v->conn != c) close_pending(n, v->conn, false);
+    }
+}
+
+static void answer_if_durable(struct node *n, struct pending_conn *v)
+{
+    if (v->is_answered || !rollback_records_durable(n)) return;
+    v->is_answered = true;
+    peers_send_hello(n, v->conn, v->sender);
+}
+
+void handshake_hold(struct node *n, struct io_conn *c, uint16_t id, uint64_t run)
+{
+    struct pending_conn *v = pending_conn_of(n, c);
+    handshake_close_earlier(n, c, run);
+    v->sender = id;
+    v->run = run;
+    v->held_at = n->now;
+    v->is_held = true;
+    io_conn_set_limit(c, WIRE_HEAD + WIRE_FRAME_MAX);
+    io_conn_pause(c, true);
+    answer_if_durable(n, v);
+}
+
+bool handshake_is_held(const struct node *n, const struct io_conn *c)
+{
+    const struct pending_conn *v = pending_conn_of(n, c);
+    return v && v->is_held;
+}
+
+bool handshake_is_answered(const struct node *n, const struct io_conn *c)
+{
+    return pending_conn_of(n, c)->is_answered;
+}
+
+static void reject_unreached(struct node *n, struct pending_conn *v, const struct peer *p)
+{
+    if (peer_rejection(p)) return close_pending(n, v->conn, false); /* that is the real cause */
+    /* A connection can outlive its process, so only a later message shows a second process. */
+    bool is_taken = p->out_ready && p->last_received_at > v->held_at;
+    address_note_suspect(n, v->run,
+                         "rejected a process at %s that claims to be node %u, because that node's "
+                         "address %s %s",
+                         v->conn->peer, p->id, p->address,
+                         is_taken ? "leads to another process; stop the copy"
+                                  : "does not lead to it; stop it if it is a copy; otherwise "
+                                    "correct its --announce, DNS or the firewall");
+    refusal_put(io_conn_out(v->conn), REFUSAL_UNREACHED,
+                "the address of the connecting node does not lead to it; stop it if it is a copy");
+    close_pending(n, v->conn, true);
+}
+
+/* The frames that wait behind HELLO may be read only once the run is recorded on disk. */
+static void review_held(struct node *n, struct pending_conn *v)
+{
+    const struct peer *p = node_peer(n, v->sender);
+    answer_if_durable(n, v);
+    if (!p) return close_pending(n, v->conn, false);
+    if (p->claims.reached_run == v->run) {
+        v->is_held = !rollback_records_durable(n);
+        if (!v->is_held) io_conn_pause(v->conn, false);
+    } else if (rollback_records_durable(n) && !peer_is_in_handshake(p) &&
+               n->now >= v->held_at + PEER_CONNECT_NS + node_allowance(n, p->id)) {
+        reject_unreached(n, v, p);
+    }
+}
+
+void handshake_review_held(struct node *n)
+{
+    struct list *all = &n->cluster.handshake.pending;
+    for (struct list *l = all->next, *next; l != all && !n->lifecycle.dead; l = next) {
+        struct pending_conn *v = LIST_OF(l, struct pending_conn, link);
+        next = l->next;
+        if (v->is_held) review_held(n, v);
+    }
 }
 
 void handshake_free(struct node *n)

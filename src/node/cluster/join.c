@@ -1,10 +1,15 @@
 /* Joining an existing cluster. The new node connects to any member and sends its addresses and its
  * data directory id. The member requests a node id from group 0, which stores the cluster map, and
  * replies with the node id, the cluster id and the map. The data directory id identifies the new
- * node, so a repeated request gets the same node id. */
+ * node, so a repeated request gets the same node id.
+ *
+ * A node that joins at the address of one that is down replaces it. The member therefore first
+ * probes that address, because a second machine may have the same configuration. */
 #include "node/cluster/cluster.h"
+#include "node/cluster/address.h"
 #include "node/cluster/agreed_options.h"
 #include "node/cluster/peer_tls.h"
+#include "node/cluster/probe.h"
 #include "node/cluster/restored.h"
 #include "base/array.h"
 #include "base/mem.h"
@@ -213,9 +218,12 @@ void join_free(struct node *n)
     n->cluster.joining = NULL;
 }
 
+static void requests_tick(struct node *n);
+
 void join_tick(struct node *n)
 {
     struct joining *j = n->cluster.joining;
+    requests_tick(n);
     if (!j) return;
     if (n->lifecycle.active) {
         join_free(n);
@@ -244,7 +252,18 @@ struct join_request {
     struct list link; /* in the node's list of join requests */
     struct node *node;
     struct io_conn *conn; /* NULL once the connection has closed */
+    struct buf payload;
+    struct wire_join join; /* points into `payload` */
+    struct peer_probe probe;
 };
+
+static void join_request_free(struct join_request *a)
+{
+    peer_probe_cancel(&a->probe);
+    list_remove(&a->link);
+    buf_deinit(&a->payload);
+    mem_free(a);
+}
 
 static void on_join_result(void *ctx, struct parsed_reply result)
 {
@@ -270,8 +289,69 @@ static void on_join_result(void *ctx, struct parsed_reply result)
         struct refusal why = refusal_of_error(result.bytes);
         refusal_put(io_conn_out(a->conn), why.code, why.text);
     }
-    list_remove(&a->link);
-    mem_free(a);
+    join_request_free(a);
+}
+
+static void on_probe_done(void *ctx, uint64_t disk, const char *cause)
+{
+    struct join_request *a = ctx;
+    const struct wire_join *w = &a->join;
+    char text[RING_ADDRESS_BYTES + 200];
+    if (disk && disk == w->disk) {
+        address_clear_suspect(a->node, w->disk);
+        return ring_send_join(a->node, w, on_join_result, a);
+    }
+    snprintf(text, sizeof text,
+             "its address %.*s does not lead to it (%s); stop it if it has another host's "
+             "configuration; otherwise correct its --announce, DNS or the firewall",
+             (int)w->peer.size, (const char *)w->peer.data,
+             disk ? "another node is still running there" : cause);
+    address_note_suspect(a->node, w->disk, "rejected the join of a process at %s, because %s",
+                         a->conn->peer, text);
+    refusal_put(io_conn_out(a->conn), disk ? REFUSAL_ADDRESS_IN_USE : REFUSAL_UNREACHED, text);
+    join_request_free(a);
+}
+
+static void requests_tick(struct node *n)
+{
+    struct list *all = &n->cluster.join_requests;
+    for (struct list *l = all->next, *next; l != all; l = next) {
+        next = l->next;
+        peer_probe_tick(&LIST_OF(l, struct join_request, link)->probe);
+    }
+}
+
+/* Returns true if a running member has the disk of the request, but another address. */
+static bool copies_member(struct node *n, const struct wire_join *w)
+{
+    NODE_FOR_EACH (n, id) {
+        const struct ring_node *row = node_row(n, id);
+        if (row->disk == w->disk && !bytes_equal(w->peer, bytes_str(row->peer)) &&
+            node_is_member(n, id) && node_is_reachable(n, id))
+            return true;
+    }
+    return false;
+}
+
+static bool has_request(const struct node *n, const struct io_conn *c)
+{
+    LIST_FOR_EACH (struct join_request, a, &n->cluster.join_requests, link)
+        if (a->conn == c) return true;
+    return false;
+}
+
+static void join_request_start(struct node *n, struct io_conn *c, struct bytes payload,
+                               const char *local_address)
+{
+    char address[RING_ADDRESS_BYTES];
+    struct join_request *a = mem_alloc(sizeof *a);
+    *a = (struct join_request){
+        .node = n, .conn = c, .payload = buf_copy(payload), .probe = {n, on_probe_done, a}};
+    (void)wire_get_join(buf_bytes(&a->payload), &a->join);
+    list_push(&n->cluster.join_requests, &a->link);
+    snprintf(address, sizeof address, "%.*s", (int)a->join.peer.size,
+             (const char *)a->join.peer.data);
+    peer_probe_start(&a->probe, local_address ? local_address : address);
 }
 
 void join_on_request(struct node *n, struct io_conn *c, struct bytes payload)
@@ -286,24 +366,34 @@ void join_on_request(struct node *n, struct io_conn *c, struct bytes payload)
         refusal_put(io_conn_out(c), REFUSAL_INVALID, TEXT_VERSION_TOO_OLD);
         return;
     }
-    struct join_request *a = mem_zalloc(sizeof *a);
-    a->node = n;
-    a->conn = c;
-    list_push(&n->cluster.join_requests, &a->link);
-    ring_send_join(n, &w, on_join_result, a);
+    /* The lanes of a host may be unable to reach each other at their announced addresses. */
+    const struct node_lanes *own = &n->config.lanes;
+    const char *local_address = w.lane.host == own->self.host ? own->peer[w.lane.index] : NULL;
+    if (address_may_be_copy(n) && !local_address)
+        refusal_put(io_conn_out(c), REFUSAL_OTHER,
+                    "the contacted node may be a copy; run `synod doctor` there");
+    else if (copies_member(n, &w))
+        refusal_put(io_conn_out(c), REFUSAL_ADDRESS_IN_USE,
+                    "a running node has the same data directory id; start this node with an empty "
+                    "directory instead of a copy");
+    else if (!has_request(n, c))
+        join_request_start(n, c, payload, local_address);
 }
 
 void join_conn_lost(struct node *n, struct io_conn *c)
 {
-    LIST_FOR_EACH (struct join_request, a, &n->cluster.join_requests, link)
-        if (a->conn == c) a->conn = NULL;
+    LIST_FOR_EACH (struct join_request, a, &n->cluster.join_requests, link) {
+        if (a->conn != c) continue;
+        a->conn = NULL;
+        if (a->probe.conn) join_request_free(a);
+        return;
+    }
 }
 
 void join_free_requests(struct node *n)
 {
-    struct list *l;
-    while ((l = list_pop(&n->cluster.join_requests)))
-        mem_free(LIST_OF(l, struct join_request, link));
+    while (!list_empty(&n->cluster.join_requests))
+        join_request_free(LIST_OF(n->cluster.join_requests.next, struct join_request, link));
 }
 
 /* ---- rejoining after a disk rollback ---- */

@@ -9,6 +9,7 @@
  * starts. If the file is lost, an initial node falls back on the --initial-cluster addresses, and a
  * node that joined must fetch the map again with --join. */
 #include "node/cluster/cluster.h"
+#include "node/cluster/address.h"
 #include "node/cluster/agreed_options.h"
 #include "node/cluster/sickness.h"
 #include "node/core/hosts.h"
@@ -525,7 +526,7 @@ struct wire_join ring_describe_self(const struct node *n)
                               .witness = n->identity.witness,
                               .cluster_version = node_cluster_version_max(n),
                               .node = n->identity.node,
-                              .peer = bytes_str(n->advertised.peer),
+                              .peer = bytes_str(address_for_map(n)),
                               .client = bytes_str(n->advertised.client),
                               .http = bytes_str(n->advertised.http),
                               .zone = bytes_str(n->advertised.zone),
@@ -621,7 +622,7 @@ static bool own_row_is_current(const struct node *n, const struct ring_node *row
 {
     return lane_is_current(&row->lane, &n->config.lanes.self) && row->disk == n->identity.disk &&
            strcmp(row->client, n->advertised.client) == 0 &&
-           strcmp(row->peer, n->advertised.peer) == 0 &&
+           strcmp(row->peer, address_for_map(n)) == 0 &&
            strcmp(row->http, n->advertised.http) == 0 && strcmp(row->zone, n->advertised.zone) == 0;
 }
 

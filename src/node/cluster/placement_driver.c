@@ -122,12 +122,24 @@ static bool has_failed_to_join(const struct node *n, const struct ring_node *r,
     return unreachable_ns > timeout_ms * MS && n->wall_ms - r->since_ms > (int64_t)timeout_ms;
 }
 
+/* Returns true if another node answers at the address of `r`, as when a replaced disk is back. */
+static bool has_lost_address(struct node *n, const struct ring_node *r)
+{
+    NODE_FOR_EACH (n, id)
+        if (r->peer[0] && ring_node_is_live(node_row(n, id)) &&
+            strcmp(node_row(n, id)->peer, r->peer) == 0 && node_is_reachable(n, id))
+            return true;
+    return false;
+}
+
 static uint8_t next_node_state(struct placement_driver *d, const struct ring_node *r)
 {
     struct node *n = d->node;
     bool reachable = node_is_reachable(n, r->id);
     if (reachable) d->seen_at[node_position(r->id)] = n->now;
     uint64_t unreachable_ns = n->now - d->seen_at[node_position(r->id)];
+    if (!reachable && r->state != RING_NODE_REMOVED && has_lost_address(n, r))
+        return RING_NODE_DEAD;
     switch (r->state) {
     case RING_NODE_JOINING:
         if (reachable) return RING_NODE_SERVING;
@@ -152,8 +164,7 @@ static bool update_node_states(struct placement_driver *d)
         if (next == r->state || round_is_full(d)) continue;
         node_log(n, LOG_LEVEL_INFO, "node %u is %s in the cluster map (was %s)%s", i,
                  ring_node_state_name(next), ring_node_state_name(r->state),
-                 next == RING_NODE_DEAD ? "; the dead-node timeout has expired, so its replicas "
-                                          "are rebuilt on other nodes where possible"
+                 next == RING_NODE_DEAD ? "; its replicas are rebuilt on other nodes where possible"
                                         : "");
         send_command(d, "STATE", (uint64_t[]){i, next}, 2);
     }
@@ -171,8 +182,8 @@ static bool is_empty(const struct node *n, uint16_t id)
     return true;
 }
 
-/* A replaced node can never return, and a surplus lane is no longer wanted. They are removed once
- * their replicas have moved. Group 0 checks the removal like an operator's. Returns true if a
+/* A replaced node has lost its address, and a surplus lane is no longer wanted. They are removed
+ * once their replicas have moved. Group 0 checks the removal like an operator's. Returns true if a
  * command was sent. */
 static bool remove_replaced_node(struct placement_driver *d)
 {

@@ -146,7 +146,7 @@ static void on_answer(struct probe *p, const struct wire_seed *answer)
 static void send_probe_if_authenticated(struct probe *p)
 {
     if (p->auth.state == PEER_AUTH_DONE)
-        wire_put_probe(io_conn_out(p->conn), is_self(&p->seeds->probe[0]));
+        wire_put_probe(io_conn_out(p->conn), is_self(&p->seeds->probe[0]), 0);
 }
 
 static size_t probe_data(void *ctx, struct io_conn *c, struct bytes in)

@@ -1,8 +1,10 @@
 /* Connections between nodes. Each node opens one connection to every other node and sends its
  * messages on it. It receives the other nodes' messages on the connections that they opened. After
  * authentication, the first frame in each direction is a HELLO. A node whose data directory id
- * differs from the recorded one is rejected, and stops. */
+ * differs from the recorded one is rejected, and stops. A node believes only a process that it has
+ * reached by dialling (handshake.c). */
 #include "node/cluster/cluster.h"
+#include "node/cluster/address.h"
 #include "node/cluster/agreed_options.h"
 #include "node/cluster/peer_tls.h"
 #include "node/cluster/sickness.h"
@@ -44,7 +46,7 @@ static bool on_clock(struct node *n, struct bytes payload)
     return true;
 }
 
-static void send_hello(struct node *n, struct io_conn *c, uint16_t to)
+void peers_send_hello(struct node *n, struct io_conn *c, uint16_t to)
 {
     struct incarnation_history lives = n->identity.history;
     if (n->identity.rolled_back) lives = (struct incarnation_history){0};
@@ -106,13 +108,17 @@ static void bootstrap_if_ready(struct node *n)
     bootstrap_finish(n);
 }
 
-/* Returns true, with the rejection in `why`, if the peer's disk was retired permanently: its node
- * was removed, or was replaced by another disk that joined at its address. */
+/* Returns true, with the rejection in `why`, if the peer's disk was retired: its node was removed,
+ * or was replaced by another disk that joined at its address. A replaced disk has kept its
+ * promises, so it may take that address back, as after one boot without its volume. */
 static bool is_removed(struct node *n, const struct wire_hello *h, struct refusal *why)
 {
     const struct ring_node *row = node_row(n, h->node);
     uint16_t replacement = node_replacement(n, h->node);
-    bool retired = row->disk == h->disk && (row->state == RING_NODE_REMOVED || replacement);
+    bool may_return = replacement && !node_is_reachable(n, replacement) &&
+                      bytes_equal(h->peer, bytes_str(row->peer));
+    bool retired =
+        row->disk == h->disk && (row->state == RING_NODE_REMOVED || (replacement && !may_return));
     if (!retired && !node_successor(n, h->node)) return false;
     why->code = replacement ? REFUSAL_REPLACED : REFUSAL_REMOVED;
     if (replacement)
@@ -136,7 +142,7 @@ static void send_removed(struct node *n, struct io_conn *c, const struct wire_he
 {
     struct buf *out = io_conn_out(c);
     if (h->receiver_disk == n->identity.disk && !node_successor(n, h->node)) {
-        send_hello(n, c, h->node);
+        peers_send_hello(n, c, h->node);
         size_t begun = wire_begin(out, WIRE_RING);
         ring_put_rows(n, 0, out);
         wire_end(out, begun);
@@ -149,8 +155,8 @@ static struct peer *peer_new(struct node *n, uint16_t id);
 static void peer_free(struct peer *p);
 
 /* Creates a peer for a node that the local map lacks. That node joined while this one was offline,
- * and may be the only live node that can supply the current map. An incoming connection is trusted
- * that far. The map's rows then give the node's address or show that it was removed.
+ * and may be the only live node that can supply the current map. The address in its HELLO is
+ * trusted that far. The map's rows then give the node's address or show that it was removed.
  *
  * If an earlier node has the position, that node was removed. Only a node that knows this node's
  * disk is believed in that, because a former cluster at these addresses had the same cluster id. */
@@ -160,7 +166,9 @@ static struct peer *add_unmapped_peer(struct node *n, const struct wire_hello *h
     if (node_row(n, h->node)->id || position == node_position(n->identity.node)) return NULL;
     if (h->node > NODE_POSITIONS && h->receiver_disk != n->identity.disk) return NULL;
     if (n->nodes.peer[position]) peer_free(n->nodes.peer[position]);
-    return peer_new(n, h->node);
+    struct peer *p = peer_new(n, h->node);
+    copy_text(p->address, sizeof p->address, h->peer);
+    return p;
 }
 
 /* The id may have been removed from the cluster since its disk was lost; then it has no peer. */
@@ -219,14 +227,15 @@ static void record_hello(const struct node *n, struct peer *p, const struct wire
     buf_clear(&p->options);
     buf_append_bytes(&p->options, h->options);
     if (h->peer.size) copy_text(p->address, sizeof p->address, h->peer);
+    if (h->history.id[0] == p->claims.run) p->claims.address[0] = 0;
     copy_text(p->client, sizeof p->client, h->client);
     memcpy(p->sentinel_port, h->sentinel_port, sizeof p->sentinel_port);
     copy_text(p->http, sizeof p->http, h->http);
     copy_text(p->zone, sizeof p->zone, h->zone);
 }
 
-/* Validates a HELLO and returns its peer. Returns NULL if the connection must be closed; any
- * rejection has been written to it. */
+/* Validates a HELLO and returns the peer that it names. Returns NULL if the connection must be
+ * closed; any rejection has been written to it. */
 static struct peer *hello_check(struct node *n, struct io_conn *c, const struct wire_hello *h)
 {
     char text[256];
@@ -237,6 +246,10 @@ static struct peer *hello_check(struct node *n, struct io_conn *c, const struct 
     }
     if (h->cluster != n->identity.cluster) {
         reject_other_cluster(n, c, h);
+        return NULL;
+    }
+    if (address_must_wait(n)) {
+        refusal_put(io_conn_out(c), REFUSAL_OTHER, address_problem(n));
         return NULL;
     }
     if (h->node == n->identity.node) {
@@ -281,14 +294,40 @@ static struct peer *hello_check(struct node *n, struct io_conn *c, const struct 
         peer_warn(p, text, c->peer);
         return NULL;
     }
-    if (!colocation_accepts_peer(n, c, h)) return NULL;
+    return colocation_accepts_peer(n, c, h) ? p : NULL;
+}
+
+/* Returns true if the HELLO may come from a copy of the peer, and then makes this node dial the
+ * address in it. */
+static bool hello_needs_dial(struct node *n, struct peer *p, const struct wire_hello *h)
+{
+    if (rollback_may_check(n, p, h)) return false;
+    /* The answer must show a bootstrapping node that its disk is recorded. A copy has the same. */
+    if (p->id <= n->identity.node_count && !disk_of(n, p->id)) {
+        n->identity.disks[p->id] = h->disk;
+        identity_save_async(n);
+    }
+    copy_text(p->claims.address, sizeof p->claims.address, h->peer);
+    if (p->claims.run == h->history.id[0]) return true;
+    p->claims.run = h->history.id[0];
+    p->claims.since = n->now;
+    if (!p->out) p->dial_at = n->transport.visit_at = 0;
+    return true;
+}
+
+/* Records the sender of a HELLO as the peer. Returns false, and writes the rejection to the
+ * connection, if its disk was rolled back. */
+static bool hello_admit(struct node *n, struct io_conn *c, struct peer *p,
+                        const struct wire_hello *h)
+{
+    address_clear_suspect(n, h->history.id[0]);
     if (rollback_detect(n, p, h)) {
         rollback_reject_peer(n, c, p, h);
-        return NULL;
+        return false;
     }
     rollback_record_peer(n, p, h, disk_of(n, p->id));
     record_hello(n, p, h);
-    return p;
+    return true;
 }
 
 /* ---- incoming frames, on either connection ---- */
@@ -339,7 +378,9 @@ static void on_paxos(struct node *n, struct peer *p, struct bytes payload, struc
 static void on_refuse(struct node *n, struct peer *p, struct bytes payload)
 {
     struct refusal r = refusal_get(payload);
-    if ((r.code == REFUSAL_REMOVED || r.code == REFUSAL_REPLACED) && n->config.seeds.list) {
+    if (r.code == REFUSAL_UNREACHED) {
+        if (!p->in) address_on_unreached(n, p->id); /* otherwise the rejection is outdated */
+    } else if ((r.code == REFUSAL_REMOVED || r.code == REFUSAL_REPLACED) && n->config.seeds.list) {
         peer_warn(p, r.text, p->address);
         if (r.code == REFUSAL_REMOVED) seeds_on_removal(n);
     } else if (r.code == REFUSAL_REMOVED)
@@ -520,16 +561,18 @@ static bool on_handshake_frame(struct node *n, struct io_conn *c, uint8_t type,
         return handshake_on_receiver(n, c, payload);
     } else if (auth->state != PEER_AUTH_DONE || type == WIRE_AUTH) {
         peer_auth_step(auth, type, payload, io_conn_out(c));
-        if (auth->state == PEER_AUTH_DONE && dialled) send_hello(n, c, dialled->id);
+        if (auth->state == PEER_AUTH_DONE && dialled) peers_send_hello(n, c, dialled->id);
         if (auth->state != PEER_AUTH_FAILED) return true;
         dialled ? peer_warn(dialled, TEXT_SECRET_MISMATCH, dialled->address)
                 : handshake_reject(n, c);
     } else if (type == WIRE_HELLO && wire_get_hello(payload, &h)) {
         *peer = (dialled ? out_hello : in_hello)(n, c, &h);
+        if (!*peer && handshake_is_held(n, c)) return true;
     } else if (type == WIRE_JOIN && !dialled) {
         join_on_request(n, c, payload);
         return true;
     } else if (type == WIRE_PROBE && !dialled) {
+        address_on_probe(n, wire_probe_run(payload));
         seeds_on_probe(n, c, payload);
     } else if (type == WIRE_REFUSE && dialled) {
         on_refuse(n, dialled, payload);
@@ -562,6 +605,7 @@ static size_t take_frames(struct node *n, struct io_conn *c, struct bytes in, st
                          : on_handshake_frame(n, c, type, payload, peer);
         shared_buf_release(whole);
         if (!good) return SIZE_MAX;
+        if (!*peer && handshake_is_held(n, c)) break;
         done += size;
     }
     return done;
@@ -572,11 +616,11 @@ static void finish_handshake(struct peer *p)
 {
     struct node *n = p->node;
     if (!rollback_records_durable(n)) return;
-    if (p->in_hello_pending && p->in) {
-        send_hello(n, p->in, p->id);
-        if (!p->address[0]) ring_put_request(n, io_conn_out(p->in));
-    }
-    if (p->out_hello_pending && p->out) {
+    if (p->in_hello_pending && p->in) peers_send_hello(n, p->in, p->id);
+    p->in_hello_pending = false;
+    /* A peer that cannot dial this node reads nothing from it, so requests would only time out. */
+    if (p->out_hello_pending && p->out && !address_is_unreached(n, p->id)) {
+        p->out_hello_pending = false;
         p->out_ready = true;
         p->node->transport.visit_at = 0;
         p->up_since = p->last_received_at = p->echo_awaited_since = n->now;
@@ -587,7 +631,6 @@ static void finish_handshake(struct peer *p)
         p->backoff = 0;
         for (uint32_t i = 0; i < n->group_count; i++) group_signal(n->group[i], WAIT_ANY_REASON);
     }
-    p->in_hello_pending = p->out_hello_pending = false;
     bootstrap_if_ready(n);
 }
 
@@ -597,6 +640,7 @@ void peers_on_records_durable(struct node *n)
         if (!n->lifecycle.dead && node_peer(n, i) &&
             (node_peer(n, i)->in_hello_pending || node_peer(n, i)->out_hello_pending))
             finish_handshake(node_peer(n, i));
+    handshake_review_held(n);
 }
 
 /* ---- incoming connections ---- */
@@ -620,10 +664,16 @@ static struct peer *in_hello(struct node *n, struct io_conn *c, const struct wir
 {
     struct peer *p = hello_check(n, c, h);
     if (!p) return NULL;
+    bool needs_dial = hello_needs_dial(n, p, h);
+    if (!needs_dial && !hello_admit(n, c, p, h)) return NULL;
     /* The address has changed hands, or a third party forwards the connection. The two nodes
      * exchange their addresses, but the peer's working connection must not be replaced. */
     if (handshake_is_misdirected(n, c)) {
-        if (rollback_records_durable(n)) send_hello(n, c, p->id);
+        if (rollback_records_durable(n)) peers_send_hello(n, c, p->id);
+        return NULL;
+    }
+    if (needs_dial) {
+        handshake_hold(n, c, p->id, h->history.id[0]);
         return NULL;
     }
     if (p->in && p->in != c) {
@@ -636,10 +686,12 @@ static struct peer *in_hello(struct node *n, struct io_conn *c, const struct wir
     p->in_since = n->now;
     p->boot = h->history.id[0];
     p->report.settled_attempt = 0;
+    p->in_hello_pending = !handshake_is_answered(n, c);
+    address_on_dialled(n, p->id);
+    handshake_close_earlier(n, c, p->boot);
     handshake_remove(n, c);
     io_conn_set_user(c, p);
     io_conn_set_limit(c, WIRE_HEAD + WIRE_FRAME_MAX);
-    p->in_hello_pending = true;
     finish_handshake(p);
     return p;
 }
@@ -729,10 +781,15 @@ static void out_opened(void *ctx, struct io_conn *c)
 static struct peer *out_hello(struct node *n, struct io_conn *c, const struct wire_hello *h)
 {
     struct peer *p = hello_check(n, c, h), *dialled = c->user;
-    if (!p || p != dialled) return NULL;
-    p->out_hello_pending = true;
-    finish_handshake(p);
-    return p;
+    if (!p) return NULL;
+    if (p == dialled) p->claims.reached_run = h->history.id[0];
+    bool is_peer = !hello_needs_dial(n, p, h) && hello_admit(n, c, p, h) && p == dialled;
+    if (is_peer) {
+        p->out_hello_pending = true;
+        finish_handshake(p);
+    }
+    handshake_review_held(n);
+    return is_peer ? p : NULL;
 }
 
 static size_t out_data(void *ctx, struct io_conn *c, struct bytes in)
@@ -784,7 +841,7 @@ static void dial(struct peer *p, const char *address)
     io_conn_set_user(p->out, p);
     p->dial_at = n->now + PEER_CONNECT_NS;
     peer_tls_put_receiver(n, p->out, p->id);
-    if (p->auth.state == PEER_AUTH_DONE) send_hello(n, p->out, p->id);
+    if (p->auth.state == PEER_AUTH_DONE) peers_send_hello(n, p->out, p->id);
 }
 
 static void close_if_overdue(struct peer *p)
@@ -792,8 +849,9 @@ static void close_if_overdue(struct peer *p)
     bool extends = peer_is_in_handshake(p);
     uint64_t deadline = p->dial_at + (extends ? PEER_HANDSHAKE_NS : node_allowance(p->node, p->id));
     /* A peer that has connected since the dial began may have restarted, and then never answers. */
-    uint64_t sooner = p->in_since + PEER_CONNECT_NS + node_allowance(p->node, p->id);
-    bool is_outlived = p->in && p->in_since + PEER_CONNECT_NS > p->dial_at;
+    uint64_t since = p->in && p->in_since > p->claims.since ? p->in_since : p->claims.since;
+    uint64_t sooner = since + PEER_CONNECT_NS + node_allowance(p->node, p->id);
+    bool is_outlived = since && since + PEER_CONNECT_NS > p->dial_at;
     if (is_outlived && sooner < deadline) deadline = sooner;
     if (!p->out || p->out_ready || !node_due(p->node, deadline)) return;
     io_conn_close(p->out, false);
@@ -803,7 +861,8 @@ static void close_if_overdue(struct peer *p)
 static bool may_dial(struct peer *p)
 {
     /* HELLO must carry only durable information */
-    return !p->out && node_due(p->node, p->dial_at) && rollback_records_durable(p->node);
+    return !p->out && node_due(p->node, p->dial_at) && rollback_records_durable(p->node) &&
+           !address_must_wait(p->node);
 }
 
 static bool is_known_address(const struct node *n, struct bytes address)
@@ -842,14 +901,14 @@ static struct peer *pick_peer_if_isolated(struct node *n)
     return picked;
 }
 
-static const char *address_to_dial(const struct peer *p)
+static const char *address_to_dial(const struct peer *p, const char *announced)
 {
     const struct peer *other = NULL;
     const struct node_lanes *own = &p->node->config.lanes;
     const struct ring_lane *lane = &node_row(p->node, p->id)->lane;
     bool is_local =
         lane->host == own->self.host && lane->index != own->self.index && own->peer[lane->index];
-    return other ? other->address : is_local ? own->peer[lane->index] : p->address;
+    return other ? other->address : is_local ? own->peer[lane->index] : announced;
 }
 
 /* A node that reaches no peer may have been offline while all the others changed their addresses.
@@ -1009,15 +1068,26 @@ static bool is_replaced_leader(const struct peer *p)
     return g && group_leader_is_reachable(g);
 }
 
-/* Returns true if another node now has this peer's address. Each HELLO sent there would close that
- * node's connection (seed 700442). */
-static bool is_address_reused(const struct node *n, const struct peer *p)
+/* Returns false if a connected node has the address. Each HELLO sent there would close that node's
+ * connection (seed 700442). */
+static bool is_address_free(const struct node *n, const char *address)
 {
     NODE_FOR_EACH (n, i)
         if (node_peer(n, i) && node_peer(n, i)->out_ready &&
-            !strcmp(node_peer(n, i)->address, p->address))
-            return true;
-    return node_replacement(n, p->id);
+            !strcmp(node_peer(n, i)->address, address))
+            return false;
+    return address[0];
+}
+
+/* A claimed address gets at most every other dial, so that a copy cannot hide the recorded one. */
+static void dial_peer(struct node *n, struct peer *p)
+{
+    struct peer_claims *c = &p->claims;
+    bool has_recorded = is_address_free(n, p->address) && !node_replacement(n, p->id);
+    c->is_dialled = !(has_recorded && c->is_dialled) && is_address_free(n, c->address);
+    if (c->is_dialled || has_recorded)
+        dial(p, address_to_dial(p, c->is_dialled ? c->address : p->address));
+    if (c->is_dialled) c->address[0] = 0;
 }
 
 /* Frees the removed peers, and creates the peers that were waiting for their positions. */
@@ -1054,8 +1124,9 @@ void peers_tick(struct node *n)
         if (p->out_ready &&
             (outdated || n->now > silence_deadline(p) || is_deaf(p) || is_replaced_leader(p)))
             peer_disconnect(p);
-        if (may_dial(p) && p->address[0] && !is_address_reused(n, p)) dial(p, address_to_dial(p));
+        if (may_dial(p)) dial_peer(n, p);
     }
+    handshake_review_held(n);
     discover_addresses(n);
     heartbeats_tick(n, state);
     clock_sync_tick(n, state);

@@ -75,6 +75,15 @@ struct peer_health { /* cluster/sickness.c */
     uint64_t started_at; /* the check that found its present incarnation */
 };
 
+/* What this node knows of the processes that claim to be the peer (cluster/handshake.c). A run is
+ * the random id of an incarnation. */
+struct peer_claims {
+    uint64_t reached_run; /* the last one that answered this node's dial */
+    uint64_t run, since;  /* the last other one that sent HELLO, and when it first did */
+    char address[RING_ADDRESS_BYTES]; /* that run's address, until it has been dialled */
+    bool is_dialled;                  /* the last dial went to such an address */
+};
+
 struct peer {
     struct node *node;
     uint16_t id;
@@ -115,6 +124,7 @@ struct peer {
     uint64_t clock_due_at;     /* earliest time of the next measurement of its clock */
     struct wire_report report; /* its latest report, received at report_at */
     uint64_t report_at;
+    struct peer_claims claims;
     struct peer_watch watch;
     struct peer_heartbeats heartbeats;
     struct peer_pace pace;

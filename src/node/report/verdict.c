@@ -1,4 +1,5 @@
 #include "node/report/verdict.h"
+#include "node/cluster/address.h"
 #include "base/array.h"
 #include "node/cluster/cluster.h"
 #include "node/cluster/sickness.h"
@@ -72,7 +73,7 @@ static bool is_degraded(struct node *n)
 
 const char *verdict_cluster_state(struct node *n)
 {
-    if (n->identity.rolled_back) return "refused"; /* see disk_rollback.c */
+    if (n->identity.rolled_back || address_must_wait(n)) return "refused";
     if (!n->lifecycle.active) return "joining";
     SLOT_RANGE_FOR_EACH (range, n, 0, n->group_count ? SLOT_COUNT : 0)
         if (verdict_group_fails(group_of(n, range.group))) return "failing";

@@ -258,6 +258,12 @@ static bool history_has(const struct identity_claim *peer, uint64_t run_id)
     return false;
 }
 
+bool identity_is_reached(const struct identity *id, const struct identity_claim *peer,
+                         uint64_t reached_run)
+{
+    return peer->history[0] == reached_run || peer->history[0] == known_of(id, peer->node).id;
+}
+
 /* For the last known incarnation the end of the WAL decides, because the disk may have been copied
  * during that incarnation. */
 bool identity_admits(const struct identity *id, const struct identity_claim *peer,

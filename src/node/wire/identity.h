@@ -115,6 +115,11 @@ struct identity_claim {
     const uint64_t *history; /* IDENTITY_INCARNATIONS ids, newest first */
     uint64_t wal_end;        /* at the start of that incarnation */
 };
+/* Returns true if the claim may be judged at all. Any copy of the peer's disk can send one, so the
+ * process must have answered a dial of the peer's address: `reached_run` is the last run that has.
+ * The recorded run did so earlier. */
+bool identity_is_reached(const struct identity *id, const struct identity_claim *peer,
+                         uint64_t reached_run);
 /* Returns true if the peer remembers everything that this node has received from it. `wal_synced`
  * is the durable end of the peer's WAL as reported since this node started, or 0. */
 bool identity_admits(const struct identity *id, const struct identity_claim *peer,

@@ -10,6 +10,7 @@ static const char *const prefixes[REFUSAL_CODES] = {
     [REFUSAL_INVALID] = "ERR ",
     [REFUSAL_CLUSTER_FULL] = "FULL ",
     [REFUSAL_ADDRESS_IN_USE] = "INUSE ",
+    [REFUSAL_UNREACHED] = "UNREACHED ",
 };
 
 const char *refusal_prefix(enum refusal_code code)

@@ -20,6 +20,8 @@ enum refusal_code {
     /* These answer a request to join. */
     REFUSAL_CLUSTER_FULL,
     REFUSAL_ADDRESS_IN_USE,
+
+    REFUSAL_UNREACHED, /* the receiver's address does not lead to it */
     REFUSAL_CODES,
 };
 

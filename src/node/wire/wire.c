@@ -483,16 +483,24 @@ bool wire_get_join(struct bytes payload, struct wire_join *j)
     return !r.bad;
 }
 
-void wire_put_probe(struct buf *out, bool from_first_seed)
+void wire_put_probe(struct buf *out, bool from_first_seed, uint64_t run)
 {
     size_t begun = wire_begin(out, WIRE_PROBE);
     buf_u8(out, from_first_seed);
+    if (run) buf_u64(out, run);
     wire_end(out, begun);
 }
 
 bool wire_probe_is_from_first_seed(struct bytes payload)
 {
     return payload.size && payload.data[0];
+}
+
+uint64_t wire_probe_run(struct bytes payload)
+{
+    struct reader r = reader_of(payload);
+    (void)reader_u8(&r);
+    return reader_remaining(&r) >= 8 ? reader_u64(&r) : 0;
 }
 
 void wire_put_seed(struct buf *out, const struct wire_seed *s)

@@ -359,8 +359,10 @@ void wire_put_state(struct buf *out, const struct wire_state *s);
 bool wire_get_state(struct reader *r, struct wire_state *s);
 void wire_put_join(struct buf *out, const struct wire_join *j);
 bool wire_get_join(struct bytes payload, struct wire_join *j);
-void wire_put_probe(struct buf *out, bool from_first_seed);
+/* `run` is the random id of the sender's incarnation, or 0. Release 0.13 ignores it. */
+void wire_put_probe(struct buf *out, bool from_first_seed, uint64_t run);
 bool wire_probe_is_from_first_seed(struct bytes payload);
+uint64_t wire_probe_run(struct bytes payload);
 void wire_put_seed(struct buf *out, const struct wire_seed *s);
 bool wire_get_seed(struct bytes payload, struct wire_seed *s);
 void wire_put_joined(struct buf *out, const struct wire_joined *j);

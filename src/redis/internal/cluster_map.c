@@ -203,8 +203,8 @@ static bool join_parse(const struct cmd_args *a, struct ring_node *n, struct joi
 
 /* MAP JOIN disk capacity peer client http zone [ids own floor [lane record]] [witness]: replies
  * with the node id for this data directory, which may be new or already known. A new directory at
- * the address of a node that is down replaces that node. The old node is declared dead, because its
- * disk can never return at that address.
+ * the address of a node that is down replaces that node. The old node is declared dead at once,
+ * because its disk is probably lost.
  *
  * `own` is the id that the directory already has, or 0. It identifies a removed node whose row a
  * later node has overwritten. A new id is at least `floor`, because the sender may know of ids that

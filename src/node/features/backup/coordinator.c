@@ -7,6 +7,7 @@
  * Bases are ordered beside the rounds, and enter the next index. A lost message only causes work to
  * be ordered again, because every decision is made from the catalog. */
 #include "node/features/backup/coordinator.h"
+#include "node/cluster/address.h"
 #include "node/cluster/cluster.h"
 #include "node/core/event_log.h"
 
@@ -149,6 +150,8 @@ static void describe_error(struct backup_coordinator *c, char text[BACKUP_ERROR_
 {
     struct node *n = c->backup->node;
     char own[BACKUP_ERROR_BYTES];
+    if (!address_is_proven(n) && address_problem(n))
+        return backup_set_error(text, "%s", address_problem(n));
     if (c->fenced)
         return backup_set_error(
             text,
@@ -721,7 +724,7 @@ void coordinator_tick(struct backup *b)
     if (!b->coordinator) b->coordinator = coordinator_new(b);
     c = b->coordinator;
     if (c->round.poll_at > n->now + backup_interval(n)) c->round.poll_at = 0; /* it was shortened */
-    bool may_write = custody_tick(c);
+    bool may_write = custody_tick(c) && address_is_proven(n);
     /* The nodes learn of a new key before they receive another order. */
     if (n->now >= c->round.poll_at || c->polled_key != n->ring.custody.key) send_polls(c);
     node_schedule_tick(n, c->round.poll_at);

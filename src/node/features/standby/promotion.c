@@ -1,6 +1,7 @@
 /* The work of the leader of group 0 (promotion.h). Each decision is made from a linearizable read,
  * and names its revision, so a deposed leader changes nothing. */
 #include "node/features/standby/promotion.h"
+#include "node/cluster/address.h"
 
 #include "backup/catalog.h"
 #include "backup/dispute.h"
@@ -88,6 +89,17 @@ static void on_job_done(void *ctx)
     j->done(j);
 }
 
+/* A copy of a cluster reads the marks, but writes none. A mark at the old primary needs no proof of
+ * the address, because without that mark both clusters would accept writes. */
+static bool may_run(const struct node *n, struct store_job *j)
+{
+    bool writes_own = j->task == STORE_HOLD || j->task == STORE_DISMISS;
+    if (writes_own ? address_is_proven(n) : j->task != STORE_MARK || !address_may_be_copy(n))
+        return true;
+    (void)object_fail(&j->error, "this node may be a copy; run `synod doctor`");
+    return false;
+}
+
 void promotion_start_job(struct node *n, struct store_job *j, enum store_task task,
                          const struct role_backup *b, void (*done)(struct store_job *j))
 {
@@ -101,8 +113,8 @@ void promotion_start_job(struct node *n, struct store_job *j, enum store_task ta
                             .overridden = j->overridden,
                             .result = ARCHIVE_FAILED,
                             .done = done};
-    j->running =
-        !b || applier_open_archive(n, b->target, b->endpoint, b->id, &j->archive, &j->error);
+    j->running = may_run(n, j) && (!b || applier_open_archive(n, b->target, b->endpoint, b->id,
+                                                              &j->archive, &j->error));
     j->running ? io_work(n->io, &j->work) : done(j);
 }
 

@@ -35,6 +35,12 @@
     X(ROLLED_BACK, TOLERANCE, OWN, \
       "Bring back the other nodes. This node then rejoins by itself, and copies their data " \
       "(docs/how-to/recover.md).") \
+    X(ADDRESS_UNPROVEN, TOLERANCE, OWN, \
+      "If this machine is a copy, stop it. If its address has changed, restart it with " \
+      "`--moved-from`. Otherwise make the address lead to it (docs/how-to/addresses.md).") \
+    X(COPY_REJECTED, TOLERANCE, OWN, \
+      "If that process is a copy of a machine, stop it. Otherwise make its address lead to it " \
+      "(docs/how-to/addresses.md).") \
     X(OUTAGE, TOLERANCE, VIEW, \
       "Bring back the nodes that are down, and allow a few seconds for the election. Only if " \
       "their disks are lost for good, use `synod group recover` (docs/how-to/recover.md).") \

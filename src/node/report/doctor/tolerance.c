@@ -1,6 +1,7 @@
 /* The check of fault tolerance: whether all groups serve, and how many more failures they survive.
  * It also reports the full and slow disks of which the nodes inform each other. */
 #include "node/report/doctor/doctor.h"
+#include "node/cluster/address.h"
 #include "base/quantity.h"
 #include "node/cluster/sickness.h"
 #include "node/core/hosts.h"
@@ -291,6 +292,10 @@ static void check_cluster(struct diagnosis *d)
 void doctor_check_tolerance(struct diagnosis *d)
 {
     int64_t budget = doctor_info(d, "node_memory_budget");
+    const char *problem = address_problem(d->node), *suspect = address_suspect(d->node);
+    if (problem) doctor_add(d, FINDING_ADDRESS_UNPROVEN, SEVERITY_CRITICAL, d->self, "%s", problem);
+    if (suspect) doctor_add(d, FINDING_COPY_REJECTED, SEVERITY_WARNING, d->self, "%s", suspect);
+    if (address_must_wait(d->node)) return;
     if (d->node->identity.rolled_back)
         doctor_add(d, FINDING_ROLLED_BACK, SEVERITY_CRITICAL, d->self,
                    "the node does not serve, because its disk was rolled back");
