@@ -5,6 +5,7 @@
 #include "node/core/evaluation.h"
 #include "ring/ring.h"
 #include "sim/checkers/serial_history.h"
+#include "sim/faults/nemesis.h"
 #include "sim/members.h"
 #include "sim/standby.h"
 #include "sim/workloads/backup.h"
@@ -182,6 +183,8 @@ static bool exit_is_expected(struct member *m)
         m->state = MEMBER_IDLE;
         return true;
     }
+    /* The volume has returned before the peers missed the process that ran without it. */
+    if (exit_message_has(m, "was replaced by")) return m->may_be_removed;
     if (exit_message_has(m, "correct --")) return m->has_wrong_option;
     if (!m->id && m->config.join && exit_message_has(m, "does not let this node join")) {
         SIM_COUNT(s, joins_rejected);
@@ -193,6 +196,7 @@ static bool exit_is_expected(struct member *m)
 void member_died(void *ctx, uint32_t host)
 {
     struct sim *s = ctx;
+    if (host > s->clients_host) return copies_on_exit(s->nemesis, host);
     struct member *m = &s->member[host];
     /* No fatal error was reported, so the simulator killed the process. */
     m->killed_in_write = m->exit_message[0] == 0;
@@ -291,10 +295,65 @@ void member_roll_back_disk(struct member *m)
               m->copy->start_count);
 }
 
+/* ---- missing volumes ---- */
+
+struct volume {
+    struct world_copy *files;
+    struct engine_mem_disk *engine;
+    struct node_config config;
+    uint32_t disk_number;
+    uint16_t id;
+    bool behind;
+    struct replica_observation observed[SIM_GROUPS_MAX];
+};
+
+void member_unmount(struct member *m)
+{
+    struct volume *v = m->volume = mem_alloc(sizeof *v);
+    *v = (struct volume){world_copy_disk(m->s->w, m->host),
+                         engine_mem_disk_copy(m->disk),
+                         m->config,
+                         m->disk_number,
+                         m->id,
+                         m->behind};
+    memcpy(v->observed, m->observed, sizeof v->observed);
+    m->id = 0;
+    member_wipe(m);
+}
+
+void member_remount(struct member *m)
+{
+    const struct volume *v = m->volume;
+    member_format(m);
+    world_restore_disk(m->s->w, m->host, v->files);
+    engine_mem_disk_free(m->disk);
+    m->disk = engine_mem_disk_copy(v->engine);
+    m->config.initial_cluster = v->config.initial_cluster;
+    m->config.join = v->config.join;
+    m->config.groups = v->config.groups;
+    m->config.replicas = v->config.replicas;
+    m->disk_number = v->disk_number;
+    m->id = v->id;
+    m->behind = v->behind;
+    memcpy(m->observed, v->observed, sizeof m->observed);
+    world_log(m->s->w, m->host, "the volume of node id %u is back", m->id);
+    member_discard_volume(m);
+}
+
+void member_discard_volume(struct member *m)
+{
+    if (!m->volume) return;
+    world_copy_free(m->volume->files);
+    engine_mem_disk_free(m->volume->engine);
+    mem_free(m->volume);
+    m->volume = NULL;
+}
+
 void member_forget_group(struct member *m, uint32_t group)
 {
     m->observed[group] = (struct replica_observation){0};
     if (m->copy) m->copy->dropped_id_max[group] = 0;
+    if (m->volume) m->volume->observed[group] = m->observed[group];
 }
 
 void members_init(struct sim *s)
@@ -336,7 +395,9 @@ void members_deinit(struct sim *s)
         if (s->member[i].state == MEMBER_UP) member_kill(&s->member[i], WORLD_EXIT);
         engine_mem_disk_free(s->member[i].disk);
         copy_free(&s->member[i]);
+        member_discard_volume(&s->member[i]);
     }
+    if (s->nemesis) copies_free(s->nemesis);
 }
 
 /* ---- invariant checks ---- */
@@ -618,6 +679,7 @@ void members_check_invariants(struct sim *s)
     members_check_holds(s);
     count_rival_leaders(s);
     batch_cases_poll(s);
+    if (s->nemesis) copies_check(s->nemesis);
     for (uint32_t i = 0; i < s->nodes && !s->stop; i++) {
         struct member *m = &s->member[i];
         if (m->state != MEMBER_UP) continue;

@@ -95,6 +95,7 @@ struct member {
     /* A saved copy of the node's disk, which a later fault restores to simulate lost writes. NULL
      * if there is none. */
     struct disk_copy *copy;
+    struct volume *volume; /* the host's real disk while it runs without it; otherwise NULL */
     struct faulty_engine engine;
     struct member_encryption encryption;
     struct node_config config;
@@ -285,6 +286,13 @@ struct sim {
     struct operator* operator;
 };
 
+/* The hosts after that of the clients run clones and twins (faults/copies.c), if they fit. */
+#define SIM_COPY_HOSTS 2
+static inline uint32_t sim_copy_hosts(const struct sim *s)
+{
+    return s->nodes + 1 + SIM_COPY_HOSTS <= WORLD_HOSTS_MAX ? SIM_COPY_HOSTS : 0;
+}
+
 #define SIM_COUNT(s, name) ((s)->result->cover.name++)
 
 /* Stops the simulation and marks it as failed, with the kind of violated property (`class`) and a
@@ -346,6 +354,11 @@ void member_roll_back_disk(struct member *m);
  * must have restarted since the copy was saved, and all other intact nodes must be running and have
  * recorded that restart. Only then can the cluster detect the rollback. */
 bool member_may_roll_back(struct member *m);
+/* Puts the disk of a stopped node aside, so that the node joins with an empty one. member_remount
+ * replaces that disk with the real one again, and member_discard_volume loses the real one. */
+void member_unmount(struct member *m);
+void member_remount(struct member *m);
+void member_discard_volume(struct member *m);
 /* Erases the disk of a stopped simulated node but leaves the node's configuration unchanged. */
 void member_format(struct member *m);
 /* Starts the node. Returns false if startup fails; `exit_message` then holds the reason. */

@@ -337,7 +337,7 @@ static struct world *world_make(struct sim *s)
 {
     struct world_options o = {
         .seed = s->options.seed,
-        .hosts = s->nodes + 1,
+        .hosts = s->nodes + 1 + sim_copy_hosts(s),
         .framed_hosts = s->nodes,
         .frame = wire_frame_size,
         .may_disturb = wire_frame_may_disturb,

@@ -840,6 +840,10 @@ static const struct fault_kind kinds[FAULTS] = {
     [FAULT_MACHINE_CUT] = {"machine-cut", FAMILY_LANES, 600000, 3000, 1, inject_machine_cut},
     [FAULT_CORES_CHANGE] = {"cores-change", FAMILY_LANES, 400000, 4000, 1, inject_cores_change},
     [FAULT_FAILOVER] = {"failover", FAMILY_CRASH | FAMILY_NET, 0, 200, 3, inject_failover},
+    [FAULT_CLONE] = {"clone", FAMILY_CRASH, 300000, 2500, 1, inject_clone},
+    [FAULT_TWIN] = {"twin", FAMILY_CRASH, 200000, 5000, 2, inject_twin},
+    [FAULT_MISSING_VOLUME] = {"missing-volume", FAMILY_DISK, 300000, 4000, 1,
+                              inject_missing_volume},
 };
 
 static void schedule_fire(void *ctx)

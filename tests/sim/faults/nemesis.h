@@ -58,6 +58,9 @@ enum fault {
     FAULT_MACHINE_CUT,
     FAULT_CORES_CHANGE,
     FAULT_FAILOVER,
+    FAULT_CLONE,
+    FAULT_TWIN,
+    FAULT_MISSING_VOLUME,
     FAULTS,
 };
 
@@ -116,7 +119,8 @@ struct nemesis {
     struct batch_aim aim;
     bool aims_at_freeze; /* a fault hits the next leader that freezes for a snapshot (aimed.c) */
     struct lasting_outage outage;
-    bool paused; /* no further fault begins (full_disks.c) */
+    struct copy *copies; /* SIM_COPY_HOSTS of them, or NULL (copies.c) */
+    bool paused;         /* no further fault begins (full_disks.c) */
 };
 
 static inline uint64_t draw(struct nemesis *n, uint64_t min, uint64_t max)
@@ -165,6 +169,17 @@ void inject_lease_amnesia(struct nemesis *n);
 void inject_format(struct nemesis *n);
 void inject_stale_log(struct nemesis *n);
 void inject_last_copy(struct nemesis *n);
+
+/* ---- Copies of machines, and boots without a volume (copies.c) ---- */
+void inject_clone(struct nemesis *n);
+void inject_twin(struct nemesis *n);
+void inject_missing_volume(struct nemesis *n);
+/* Call it when the program on a host after that of the clients has exited by itself. */
+void copies_on_exit(struct nemesis *n, uint32_t host);
+/* Fails the run if the cluster has accepted a copy. */
+void copies_check(struct nemesis *n);
+/* Stops the copies. Call it before the world is freed. */
+void copies_free(struct nemesis *n);
 
 /* ---- Faults that are aimed at a batch of transactions or at a snapshot (aimed.c) ---- */
 void inject_batch_fault(struct nemesis *n);
