@@ -307,6 +307,53 @@ class Nemesis:
         self.disks[old].sync()
         self.spare = old
 
+    def copied_machine(self):
+        """Runs a clone or a twin of a member on the spare host, beginning while the member is down."""
+        original, copy = self.rng.choice(self.members), self.spare
+        kind, options = self.rng.choice([("clone", ["--announce", f"{original.host}:{original.port}"]), ("clone", []),
+                                         ("twin", ["--announce", f"{original.host}:{original.port}"])])
+        copy.extra, self.programs[copy] = original.extra + options, self.programs[original]
+        copy.start_args = ["--seeds", ",".join(n.peer for n in self.members), "--bootstrap", "no"]
+        logged = len(copy.log_text())
+        with self.span(kind, [original]):
+            with self.killed([original]):
+                if kind == "clone":
+                    shutil.copytree(original.dir, copy.dir)
+                self.start([copy])
+                self.wait(f"the {kind} is rejected", lambda: re.search("stop it if it", copy.log_text()[logged:]))
+                time.sleep(self.rng.choice([0, 5]))
+            self.disturb()
+            self.await_health()
+            expect(original.status()["cluster"]["self"] == original.id, f"the {kind} has displaced node {original.number}")
+            copy.kill()
+        shutil.rmtree(copy.dir)
+        self.disks[copy].sync()
+
+    def missing_volume(self):
+        """Boots one member, or all, with an empty directory. A single one replaces itself. No
+        replica moves meanwhile, because its real disk would then no longer be needed.
+        """
+        nodes = self.rng.choice([[self.rng.choice(self.cluster.others(self.witness))], list(self.members)])
+        seeds, real = ",".join(n.peer for n in self.members), {n: (n.dir, n.start_args) for n in nodes}
+        self.administer("set", "moves-max", 0)
+        with self.span("missing volume", nodes):
+            with self.killed(nodes):
+                for n in nodes:
+                    n.dir, n.start_args = n.dir + "-empty", ["--seeds", seeds, "--bootstrap", "no"]
+                self.start(nodes)
+                if len(nodes) == 1:
+                    self.wait("the empty node joins", lambda: nodes[0].status()["cluster"]["self"])
+                time.sleep(self.rng.choice([0, 1, 4]))
+                for n in nodes:
+                    n.kill()
+                    shutil.rmtree(n.dir)
+                    n.dir, n.start_args = real[n]
+                self.wait("the others miss the empty node", lambda: not any(
+                    row["up"] for n in self.cluster.others(*nodes) for row in n.status()["nodes"] if row["peer"] == nodes[0].peer))
+            self.administer("set", "moves-max", 2)
+            self.wait("the cluster has its old members", lambda: all(
+                {row["id"] for row in n.status()["nodes"]} == {m.id for m in self.members} for n in self.members))
+
     def set_transfer_rate(self, rate):
         for n in self.members:
             expect(not isinstance(reply := self.cluster.execute("CONFIG", "SET", "snapshot-rate", rate, node=n), Err), reply)
@@ -318,7 +365,9 @@ class Nemesis:
         self.wait("a replica is being sent", lambda: sent() > before, pause=0.05)
 
     def episode(self):
-        self.rng.choice([self.disturb] * 9 + [self.storage_work] * 3 + [self.erasure, self.split_and_merge, self.replace_node])()
+        is_upgraded = all(self.programs[n] == self.env.synod for n in self.members)  # G38 assumes that
+        self.rng.choice([self.disturb] * 9 + [self.storage_work] * 3 + [self.erasure, self.split_and_merge, self.replace_node] +
+                        [self.copied_machine, self.copied_machine, self.missing_volume] * is_upgraded)()
 
     def episodes(self):
         """Yields after each episode whether the run may end there. With --before, they begin with a
