@@ -69,9 +69,9 @@ static int replay(struct repair *r, const struct catalog *catalog)
     close_rows(r);
     if (!scratch_dir_create(&r->dir)) return EXIT_FAILED;
     r->keyring = keyring_new_temporary(crypto_system_random());
-    r->engine = engine_rocks_open(&(struct engine_rocks_options){r->dir.path, CACHE_BYTES,
-                                                                 r->keyring, .small_reserve = true},
-                                  result.error, sizeof result.error);
+    r->engine = engine_rocks_open(
+        &(struct engine_rocks_options){r->dir.path, CACHE_BYTES, r->keyring, .small_reserve = true},
+        result.error, sizeof result.error);
     if (!r->engine) return cli_fail("%s", result.error);
     progress_begin(&r->bar, stderr, "reading");
     bool good = replay_run(&(struct replay_options){.catalog = catalog,
@@ -130,7 +130,9 @@ static bool put_answer(struct repair *r, const struct diff_message *m, struct bu
     layers_rows_free(rows);
     layers_free(layers);
     r->bytes += m->request.runs.size ? answer.size : 0;
-    diff_message_encode(&(struct diff_message){DIFF_ANSWER, m->group, {.seed = m->request.seed},
+    diff_message_encode(&(struct diff_message){DIFF_ANSWER,
+                                               m->group,
+                                               {.seed = m->request.seed},
                                                commit_ts_last(r->point_ms),
                                                .answer = buf_bytes(&answer)},
                         out);

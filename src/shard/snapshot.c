@@ -116,7 +116,8 @@ struct snapshot_out *snapshot_out_new(struct shard *s)
     struct reader holes = reader_of(record.holes);
     o->ends_at_hole = record.holes.size;
     struct bytes end = o->ends_at_hole ? reader_blob(&holes) : buf_bytes(&o->hi);
-    if (engine_scan_new(o->engine, NULL, buf_bytes(&o->lo), end, &o->iter) == ENGINE_FOUND) return o;
+    if (engine_scan_new(o->engine, NULL, buf_bytes(&o->lo), end, &o->iter) == ENGINE_FOUND)
+        return o;
     o->iter = NULL;
     snapshot_out_abandon(o);
     return NULL;
@@ -337,7 +338,9 @@ enum snapshot_progress snapshot_in_progress(const struct snapshot_in *in)
 {
     ASSERT(!in->busy);
     if (in->stored_hi.size) return SNAPSHOT_STORED;
-    return !in->has_marker ? SNAPSHOT_UNTOUCHED : in->buffered_count ? SNAPSHOT_BUFFERED : SNAPSHOT_EMPTY;
+    return !in->has_marker      ? SNAPSHOT_UNTOUCHED
+           : in->buffered_count ? SNAPSHOT_BUFFERED
+                                : SNAPSHOT_EMPTY;
 }
 
 static void in_done(void *ctx)
@@ -513,7 +516,9 @@ static int encode_record(struct snapshot_in *in, struct bytes hole_lo, struct bu
 static int ingest_buffered(struct snapshot_in *in)
 {
     SCOPED_BUF end = {0}, record = {0};
-    buf_append_bytes(&end, buf_bytes(in->complete ? &in->hi : in->after.size ? &in->after : &in->lo));
+    buf_append_bytes(&end, buf_bytes(in->complete     ? &in->hi
+                                     : in->after.size ? &in->after
+                                                      : &in->lo));
     if (!in->complete && in->after.size) buf_u8(&end, 0);
     struct engine_range wipe[2] = {
         {buf_bytes(in->stored_hi.size ? &in->stored_hi : &in->lo), buf_bytes(&end)}};

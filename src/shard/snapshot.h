@@ -60,9 +60,9 @@ void snapshot_out_set_chunk(struct snapshot_out *o, size_t bytes);
 struct bytes snapshot_out_header(const struct snapshot_out *o);
 uint64_t snapshot_out_position(const struct snapshot_out *o);
 /* Reads the next chunk of the snapshot on a pool thread and passes it to the callback `done`. The
- * chunk is borrowed until the next call. `error` is 0, or -EIO at damage or a hole, after which the reader must be
- * freed; the storage engine's statistics have the details. Must not be called after the last
- * chunk. */
+ * chunk is borrowed until the next call. `error` is 0, or -EIO at damage or a hole, after which the
+ * reader must be freed; the storage engine's statistics have the details. Must not be called after
+ * the last chunk. */
 void snapshot_out_next(struct snapshot_out *o,
                        void (*done)(void *ctx, struct bytes chunk, int error), void *ctx);
 /* Returns true once the sender has read the last chunk of the snapshot. */
@@ -97,8 +97,8 @@ struct snapshot_in_options {
     struct engine *engine;
     struct value_cache *cache;
     uint32_t group;
-    uint16_t replica;    /* The id of the receiving replica, which it keeps. */
-    bool witness;        /* A witness stores no data, so it needs only the header and no chunks. */
+    uint16_t replica; /* The id of the receiving replica, which it keeps. */
+    bool witness;     /* A witness stores no data, so it needs only the header and no chunks. */
     enum snapshot_mode mode;
     struct bytes header; /* The sender's snapshot header; copied. */
     /* The highest log position that the receiving replica knows to be committed. This or its
@@ -106,7 +106,8 @@ struct snapshot_in_options {
      * replica never installs an older snapshot. */
     uint64_t watermark;
     size_t ingest_bytes; /* Bytes to buffer per ingestion; 0 selects SNAPSHOT_INGEST_BYTES. */
-    /* Called with 0 once the replica is ready to accept chunks. After a negative errno, nothing has changed:
+    /* Called with 0 once the replica is ready to accept chunks. After a negative errno, nothing has
+     * changed:
      *
      * - -ENOENT: this node has no such replica.
      * - -ESTALE: the replica id differs, or the snapshot is older than the replica

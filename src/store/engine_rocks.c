@@ -123,7 +123,7 @@ struct engine_rocks {
         uint32_t file_count;
     } salvage;
     _Atomic uint64_t suspect; /* The number of an SST in which a read has failed, or 0. */
-    pthread_mutex_t lock; /* Protects the fields below. */
+    pthread_mutex_t lock;     /* Protects the fields below. */
     uint64_t file_number, ingests, misses, errors, scrubbed;
     uint64_t key_bytes;            /* The uncompressed size of all stored keys (store_measure). */
     uint64_t damaged[DAMAGED_MAX]; /* Numbers of the damaged SST files. */
@@ -1431,7 +1431,8 @@ static void salvage_note_range(void *ctx, struct rocks_slice first, struct rocks
             lo = bytes_of(first.data, first.size);
         if (bytes_compare(hi, bytes_of(end.data, end.size)) > 0) hi = bytes_of(end.data, end.size);
         if (bytes_compare(lo, hi) < 0)
-            add_rows_of(step->unreadable, (struct engine_range){planes_strip(lo), planes_strip(hi)});
+            add_rows_of(step->unreadable,
+                        (struct engine_range){planes_strip(lo), planes_strip(hi)});
     }
     view_release(step->engine, view);
 }

@@ -15,8 +15,8 @@
  * that is given at creation.
  *
  * Holes. A *hole* is a range of keys whose rows in the engine are missing or out of date. Writes
- * to it work as usual. INV-LAYERS-1: a read never returns the engine's rows in a hole; it fails with
- * ENGINE_E_IO instead. layers_fill closes a hole.
+ * to it work as usual. INV-LAYERS-1: a read never returns the engine's rows in a hole; it fails
+ * with ENGINE_E_IO instead. layers_fill closes a hole.
  *
  * Borrowing. A returned value is valid until the next change to these layers (a write, a drop, or
  * the start or end of a flush), and at most until the node calls value_cache_end_iteration.

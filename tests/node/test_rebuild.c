@@ -365,7 +365,8 @@ TEST(a_damaged_replica_is_rebuilt_from_members_that_it_does_not_know, CI)
     for (uint32_t node = 3; node < 5; node++) {
         client_sendf(k, "SYNOD GROUP MOVE 0 %u %u", node - 1, node + 1);
         client_expect(k, "+OK\r\n");
-        for (int i = 0; i < 200 && group_of(c.member[node].node, 0)->row.target_count + (i < 20); i++) {
+        for (int i = 0; i < 200 && group_of(c.member[node].node, 0)->row.target_count + (i < 20);
+             i++) {
             if (node_wants_restart(c.member[0].node)) cluster_kill(&c, 0), cluster_start(&c, 0);
             cluster_run(&c, 50);
         }

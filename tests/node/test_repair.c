@@ -200,7 +200,9 @@ TEST(an_absent_node_with_the_last_copy_of_a_key_stays_a_member_and_supplies_it)
     assert_true(repair_lacks_only_lost(replica_on(&c, 3)));
     assert_true(group_replica_on(replica_on(&c, 0), 3));
     cluster_start(&c, 2);
-    AWAIT(&c, is_healthy_voter(&c, 0) + is_healthy_voter(&c, 1) + is_healthy_voter(&c, 2) + is_healthy_voter(&c, 3) == 3);
+    AWAIT(&c, is_healthy_voter(&c, 0) + is_healthy_voter(&c, 1) + is_healthy_voter(&c, 2) +
+                      is_healthy_voter(&c, 3) ==
+                  3);
     assert_int_equal(count_unreadable(&c, 0), 0);
     cluster_deinit(&c);
 }
@@ -251,7 +253,10 @@ TEST(before_an_upgrade_is_finished_damage_is_repaired_with_a_snapshot)
 static void add_stray_row(struct cluster *c, uint32_t node)
 {
     cluster_kill(c, node);
-    cluster_put_row(c, node, BYTES("\x20\x00" "s12345678"), BYTES("stray"));
+    cluster_put_row(c, node,
+                    BYTES("\x20\x00"
+                          "s12345678"),
+                    BYTES("stray"));
     cluster_start(c, node);
     run(c, 3000);
     assert_false(has_same_rows(c, 0, node));
@@ -333,8 +338,13 @@ TEST(a_partial_replica_does_not_vote_and_follows_writes_and_flushes_meanwhile)
     for (int i = 0; !is_healthy_voter(&c, 3); i++) {
         assert_true(i < 2000);
         assert_false(paxos_is_voter(replica_on(&c, 3)->px) && !replica_is_whole(replica_on(&c, 3)));
-        if (i == 30) client_check(k, "SELECT 1\r\nSET a b\r\nFLUSHDB\r\nSELECT 0", "+OK\r\n+OK\r\n+OK\r\n+OK\r\n");
-        client_sendf(k, i % 2 ? "EVAL \"redis.call('del',KEYS[1]) return 1\" 1 key%d" : "EVAL \"redis.call('set',KEYS[1],'new') return 1\" 1 key%d", i * 7 % KEYS);
+        if (i == 30)
+            client_check(k, "SELECT 1\r\nSET a b\r\nFLUSHDB\r\nSELECT 0",
+                         "+OK\r\n+OK\r\n+OK\r\n+OK\r\n");
+        client_sendf(k,
+                     i % 2 ? "EVAL \"redis.call('del',KEYS[1]) return 1\" 1 key%d"
+                           : "EVAL \"redis.call('set',KEYS[1],'new') return 1\" 1 key%d",
+                     i * 7 % KEYS);
         client_expect(k, ":1\r\n");
         run(&c, 50);
     }

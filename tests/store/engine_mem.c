@@ -193,7 +193,7 @@ bool engine_mem_corrupt(struct engine_mem_disk *d, struct bytes lo, struct bytes
     pthread_mutex_lock(&d->lock);
     struct array *a = d->array;
     size_t from = array_lower(a, lo), to = array_lower(a, hi);
-    for (size_t i = from; i < to; i++) 
+    for (size_t i = from; i < to; i++)
         if (!a->item[i]->corrupt) a->item[i]->corrupt = CORRUPT;
     pthread_mutex_unlock(&d->lock);
     return from < to;
@@ -202,7 +202,7 @@ bool engine_mem_corrupt(struct engine_mem_disk *d, struct bytes lo, struct bytes
 void engine_mem_heal(struct engine_mem_disk *d)
 {
     pthread_mutex_lock(&d->lock);
-    for (size_t i = 0; i < d->array->count; i++) 
+    for (size_t i = 0; i < d->array->count; i++)
         if (d->array->item[i]->corrupt != REMOVED) d->array->item[i]->corrupt = INTACT;
     pthread_mutex_unlock(&d->lock);
 }

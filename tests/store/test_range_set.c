@@ -58,7 +58,10 @@ TEST(rounding_adds_the_rest_of_each_slot_that_a_range_touches)
     struct range_set s = {0};
     range_set_add(&s, (struct engine_range){BYTES("\0\1m"), BYTES("\0\1s")});
     range_set_add(&s, (struct engine_range){BYTES("\0\2x"), BYTES("\0\4")});
-    range_set_add(&s, (struct engine_range){BYTES("\0\xff" "a"), BYTES("\0\xff" "b")});
+    range_set_add(&s, (struct engine_range){BYTES("\0\xff"
+                                                  "a"),
+                                            BYTES("\0\xff"
+                                                  "b")});
     range_set_round_to_slots(&s);
     assert_int_equal(s.count, 2);
     assert_true(bytes_equal(range_set_at(&s, 0).lo, BYTES("\0\1")));

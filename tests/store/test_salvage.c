@@ -57,8 +57,9 @@ static void reopen(struct store *s)
 {
     char error[256];
     if (s->engine) engine_close(s->engine);
-    s->engine = engine_rocks_open(&(struct engine_rocks_options){.path = s->dir, .cache_bytes = 1u << 20},
-                                  error, sizeof error);
+    s->engine =
+        engine_rocks_open(&(struct engine_rocks_options){.path = s->dir, .cache_bytes = 1u << 20},
+                          error, sizeof error);
     if (!s->engine) fail_msg("%s", error);
 }
 

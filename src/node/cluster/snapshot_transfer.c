@@ -472,8 +472,8 @@ struct installing {
     uint64_t began_at, signal_at; /* signal_at: when to send BUSY or STALLED next */
     uint64_t received_at; /* of the last frame, or when the last step ended if that was later */
     int percent;
-    bool cancelled;    /* by the sender */
-    bool unreadable;   /* the sender has cancelled it because it cannot read the next rows */
+    bool cancelled;  /* by the sender */
+    bool unreadable; /* the sender has cancelled it because it cannot read the next rows */
     enum snapshot_mode mode;
     struct list queue; /* chunks that wait for the current ingest */
     uint32_t queued;

@@ -9,16 +9,16 @@
 
 #include <inttypes.h>
 
-#define EXCHANGES_MAX     4            /* concurrent exchanges per node */
-#define WAIT_PAUSE        (50 * MS)    /* while an exchange cannot begin */
-#define BUSY_TIMEOUT      (1000 * MS)  /* then a busy source is passed over */
-#define ANSWER_TIMEOUT    (5000 * MS)  /* for an answer, and then for the log to reach it */
-#define PASS_PAUSE        (200 * MS)
-#define LOST_PAUSE        (2000 * MS)  /* after a pass that found only lost ranges */
-#define READ_ERROR_FOR    (5000 * MS)
-#define BACKUP_POLL_FOR   (3000 * MS)
-#define SOURCE_LEAD_MAX   1024         /* entries; the receiver first catches up with the log */
-#define FLUSH_EXCHANGES   16           /* this much progress is made durable at once */
+#define EXCHANGES_MAX   4           /* concurrent exchanges per node */
+#define WAIT_PAUSE      (50 * MS)   /* while an exchange cannot begin */
+#define BUSY_TIMEOUT    (1000 * MS) /* then a busy source is passed over */
+#define ANSWER_TIMEOUT  (5000 * MS) /* for an answer, and then for the log to reach it */
+#define PASS_PAUSE      (200 * MS)
+#define LOST_PAUSE      (2000 * MS) /* after a pass that found only lost ranges */
+#define READ_ERROR_FOR  (5000 * MS)
+#define BACKUP_POLL_FOR (3000 * MS)
+#define SOURCE_LEAD_MAX 1024 /* entries; the receiver first catches up with the log */
+#define FLUSH_EXCHANGES 16   /* this much progress is made durable at once */
 
 struct exchange {
     struct node *node;
@@ -258,7 +258,8 @@ static void pass_end(struct repair *r)
  * sealed replica is never flushed again, so it only checks. */
 static const struct range_set *find_range(const struct repair *r, struct engine_range *out)
 {
-    const struct range_set *sets[] = {&r->unchecked, holes_of(r->group), &r->doubted}, *found = NULL;
+    const struct range_set *sets[] = {&r->unchecked, holes_of(r->group), &r->doubted},
+                           *found = NULL;
     struct bytes cursor = buf_bytes(&r->cursor);
     for (size_t i = 0; i < (r->group->shard->sealed ? 1 : COUNT_OF(sets)); i++) {
         uint32_t at = range_set_find(sets[i], cursor);
@@ -322,9 +323,12 @@ static void exchange_begin(struct repair *r)
     }
     struct exchange *x = r->exchange = mem_alloc(sizeof *x);
     n->replicas.repair_exchanges++;
-    *x = (struct exchange){n, r, only_checks ? READY : SUMMARIZING,
+    *x = (struct exchange){n,
+                           r,
+                           only_checks ? READY : SUMMARIZING,
                            {buf_copy(range.lo), buf_copy(range.hi), io_random(n->io)},
-                           buf_copy(range.hi), g->shard->wiped};
+                           buf_copy(range.hi),
+                           g->shard->wiped};
     if (only_checks) return;
     x->bytes_max = r->summary_bytes ? r->summary_bytes : repair_exchange_bytes(n);
     x->rows = layers_rows_new(g->shard->layers);
@@ -397,8 +401,8 @@ static void ask(struct repair *r)
     struct node *n = x->node;
     struct engine_range rest = rest_of(x);
     uint16_t source = choose_source(r);
-    bool is_needed = range_set_covers(holes_of(r->group), rest.lo) ||
-                     range_set_covers(&r->unchecked, rest.lo);
+    bool is_needed =
+        range_set_covers(holes_of(r->group), rest.lo) || range_set_covers(&r->unchecked, rest.lo);
     bool is_lost = !source && is_needed && none_can_read(r);
     if (is_lost && n->now < r->backup_until && !x->has_tried_backup) source = REPAIR_BACKUP;
     if (!source) {

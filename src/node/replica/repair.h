@@ -42,7 +42,8 @@ void repair_stop(struct group *g);
 void repair_tick(struct group *g);
 /* Handles a message from a node or from REPAIR_BACKUP. `g` is its group, or NULL if that is
  * unknown. Returns false if the message is malformed. */
-bool repair_on_message(struct node *n, uint16_t from, struct group *g, const struct diff_message *m);
+bool repair_on_message(struct node *n, uint16_t from, struct group *g,
+                       const struct diff_message *m);
 
 /* Compares all rows of the replica with another one's, and replaces those that differ. */
 void repair_doubt(struct group *g);

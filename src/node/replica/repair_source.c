@@ -44,8 +44,8 @@ void repair_flush(struct group *g)
 static void refuse(struct node *n, uint16_t to, const struct diff_message *request,
                    enum diff_kind kind, struct bytes next)
 {
-    repair_send(n, to,
-                &(struct diff_message){kind, request->group, {{.hi = next}, request->request.seed}});
+    repair_send(
+        n, to, &(struct diff_message){kind, request->group, {{.hi = next}, request->request.seed}});
 }
 
 static bool answer_run(void *ctx, const struct layers_pin *pin) /* on a pool thread */
@@ -79,10 +79,13 @@ static void answer_send(struct answer *a)
                       buf_bytes(&a->next));
     n->stats.catch_up_snapshot_bytes += a->result.size;
     repair_send(n, a->to,
-                &(struct diff_message){DIFF_ANSWER, a->m.group, {.seed = a->m.request.seed},
-                                       a->m.position,
-                                       rate ? (uint32_t)u64_min(a->result.size * 1000 / rate, UINT32_MAX) : 0,
-                                       buf_bytes(&a->result)});
+                &(struct diff_message){
+                    DIFF_ANSWER,
+                    a->m.group,
+                    {.seed = a->m.request.seed},
+                    a->m.position,
+                    rate ? (uint32_t)u64_min(a->result.size * 1000 / rate, UINT32_MAX) : 0,
+                    buf_bytes(&a->result)});
 }
 
 static void answer_done(void *ctx, enum read_result result)

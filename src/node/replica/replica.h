@@ -44,7 +44,7 @@ struct replica_hooks {
     bool (*is_confirmed)(struct node *n, struct message_receipt *receipt);
     void (*txn_ended)(struct group *g, struct txn_id id);
     void (*slots_changed)(struct node *n);
-    void (*unreadable)(struct node *n); /* a read from the storage engine failed */
+    void (*unreadable)(struct node *n);      /* a read from the storage engine failed */
     bool (*may_flush)(const struct node *n); /* groups_have_room_for_flush */
     void (*on_timer)(struct timer *timer);
 };

@@ -181,7 +181,8 @@ static uint64_t wanted_by(struct group *g, const struct group_peer *gp)
     if (gp->reported_at && has + 1 < wal_first_readable(n->wal, g->id) &&
         !node_is_reachable(n, gp->node))
         return UINT64_MAX;
-    if (n->ring.erasure.phase == ERASURE_LOGS && group_member_is_gone(g, gp->node)) return UINT64_MAX;
+    if (n->ring.erasure.phase == ERASURE_LOGS && group_member_is_gone(g, gp->node))
+        return UINT64_MAX;
     struct wal_backlog backlog = wal_backlog(n->wal, g->id, has + 1);
     if (!backlog.retained_bytes) return has + 1;
     if (group_member_is_gone(g, gp->node)) return UINT64_MAX;

@@ -408,8 +408,9 @@ void wire_put_state(struct buf *out, const struct wire_state *s)
     buf_varint(out, s->load);
     bool claims = s->claim.slot_hi, weighs = s->live_bytes || s->disk_bytes || s->lasting_load;
     bool receives = s->transfer.from;
-    buf_u8(out, (uint8_t)(s->leads | s->has_lease << 1 | s->suspect << 2 | claims << 3 |
-                          weighs << 4 | receives << 5 | (s->ballot != 0) << 6 | s->lacks_only_lost << 7));
+    buf_u8(out,
+           (uint8_t)(s->leads | s->has_lease << 1 | s->suspect << 2 | claims << 3 | weighs << 4 |
+                     receives << 5 | (s->ballot != 0) << 6 | s->lacks_only_lost << 7));
     if (s->ballot) buf_varint(out, s->ballot);
     if (weighs) {
         buf_varint(out, s->live_bytes);
@@ -488,16 +489,24 @@ bool wire_get_join(struct bytes payload, struct wire_join *j)
     return !r.bad;
 }
 
-void wire_put_probe(struct buf *out, bool from_first_seed)
+void wire_put_probe(struct buf *out, bool from_first_seed, uint64_t run)
 {
     size_t begun = wire_begin(out, WIRE_PROBE);
     buf_u8(out, from_first_seed);
+    if (run) buf_u64(out, run);
     wire_end(out, begun);
 }
 
 bool wire_probe_is_from_first_seed(struct bytes payload)
 {
     return payload.size && payload.data[0];
+}
+
+uint64_t wire_probe_run(struct bytes payload)
+{
+    struct reader r = reader_of(payload);
+    (void)reader_u8(&r);
+    return reader_remaining(&r) >= 8 ? reader_u64(&r) : 0;
 }
 
 void wire_put_seed(struct buf *out, const struct wire_seed *s)

@@ -643,8 +643,8 @@ static void scrub_until_intact(struct task *t)
     nemesis_after(t->n, SECOND, scrub_until_intact, m->host, 0, 0);
 }
 
-/* Makes some rows of these slots unreadable in a member's store. Either a client request or the scrub finds
- * the corruption first. */
+/* Makes some rows of these slots unreadable in a member's store. Either a client request or the
+ * scrub finds the corruption first. */
 static bool corrupt_slots(struct nemesis *n, struct member *m, uint64_t first, uint64_t end)
 {
     uint8_t lo[2], hi[2];
@@ -672,7 +672,8 @@ static void inject_store_corruption(struct nemesis *n)
     for (uint32_t i = 0; i < s->nodes; i++) {
         struct member *m = &s->member[(i + turn) % s->nodes];
         if (m->state == MEMBER_UP && m->id && !m->damaged)
-            count += corrupt_slots(n, m, SLOT_COUNT * i / s->nodes, SLOT_COUNT * (i + 1) / s->nodes);
+            count +=
+                corrupt_slots(n, m, SLOT_COUNT * i / s->nodes, SLOT_COUNT * (i + 1) / s->nodes);
     }
     s->result->cover.bad_blocks += count > 1;
 }
@@ -857,6 +858,10 @@ static const struct fault_kind kinds[FAULTS] = {
     [FAULT_MACHINE_CUT] = {"machine-cut", FAMILY_LANES, 600000, 3000, 1, inject_machine_cut},
     [FAULT_CORES_CHANGE] = {"cores-change", FAMILY_LANES, 400000, 4000, 1, inject_cores_change},
     [FAULT_FAILOVER] = {"failover", FAMILY_CRASH | FAMILY_NET, 0, 200, 3, inject_failover},
+    [FAULT_CLONE] = {"clone", FAMILY_CRASH, 300000, 2500, 1, inject_clone},
+    [FAULT_TWIN] = {"twin", FAMILY_CRASH, 200000, 5000, 2, inject_twin},
+    [FAULT_MISSING_VOLUME] = {"missing-volume", FAMILY_DISK, 300000, 4000, 1,
+                              inject_missing_volume},
 };
 
 static void schedule_fire(void *ctx)
