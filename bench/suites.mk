@@ -15,6 +15,7 @@ bench-default: all ## Run the benchmarks, with comparisons to Redis, Valkey, Kvr
 	bench/tail --synod $(SYNOD) $(if $(BEFORE),--before $(BEFORE))
 	bench/pipeline_order --synod $(SYNOD)
 	bench/growth --synod $(SYNOD)
+	bench/repair $(SYNOD)
 	bench/search --synod $(SYNOD) $(if $(BEFORE),--before $(BEFORE))
 	bench/text_search --synod $(SYNOD) $(if $(BEFORE),--before $(BEFORE))
 	$(if $(BEFORE),bench/small_collections --synod $(SYNOD) --before $(BEFORE))

@@ -2,7 +2,7 @@
 
 _synod_lookup() {
     case $1 in
-    'synod' | 'synod help') words_='init check server cluster job lock explain status doctor health log set upgrade node group backup restore standby key erase export completion version help history recover import link migrate bench ' ;;
+    'synod' | 'synod help') words_='init check server cluster job lock explain status doctor health log set upgrade node group backup restore standby key erase export completion version help history recover repair import link migrate bench ' ;;
     'synod init') words_='' ;;
     'synod init --') words_='--help --backup-target --backup-s3-endpoint --name --port --add --renew --replace-ca --retire-ca' ;;
     'synod init --backup-target') words_='' ;;
@@ -12,7 +12,7 @@ _synod_lookup() {
     'synod check') words_='' ;;
     'synod check --') words_='--help' ;;
     'synod server') words_='' ;;
-    'synod server --') words_='--help --data --host-file --listen --peer --lane-port --sentinel-port --http --http-hosts --announce --zone --seeds --initial-size --bootstrap --witness --hold-cluster-version --no-client-handoff --restored-from-backup --groups --replicas --colocate --capacity --dead-node-timeout --profile --cores --memory --wal-segment-size --databases --scripting --io --io-threads --read-mode --redirect --log-level --log-format --encryption-allow-core-dumps --fault --command-fault --slow-timers --config --backup-target --backup-s3-endpoint --backup-s3-region --backup-s3-profile --dir --bind --port --unixsocket --unixsocketperm --unixsocketgroup --logfile --pidfile --acl-users --enable-debug-command --requirepass --secret-file --other-secret-file --encryption-key-file --encryption-key-command --aclfile --audit-log --log-size --user --tls-port --tls-sentinel-port --tls-only --tls-cluster --tls-cert-file --tls-key-file --tls-key-file-pass --tls-ca-cert-file --tls-crl-file --tls-protocols --tls-ciphers --tls-ciphersuites --tls-prefer-server-ciphers --tls-auth-clients --tls-auth-clients-user --protected-mode' ;;
+    'synod server --') words_='--help --data --host-file --listen --peer --lane-port --sentinel-port --http --http-hosts --announce --moved-from --address-check --zone --seeds --initial-size --bootstrap --witness --hold-cluster-version --no-client-handoff --restored-from-backup --groups --replicas --colocate --capacity --dead-node-timeout --profile --cores --memory --wal-segment-size --databases --scripting --io --io-threads --read-mode --redirect --log-level --log-format --encryption-allow-core-dumps --fault --command-fault --slow-timers --config --backup-target --backup-s3-endpoint --backup-s3-region --backup-s3-profile --dir --bind --port --unixsocket --unixsocketperm --unixsocketgroup --logfile --pidfile --acl-users --enable-debug-command --requirepass --secret-file --other-secret-file --encryption-key-file --encryption-key-command --aclfile --audit-log --log-size --user --tls-port --tls-sentinel-port --tls-only --tls-cluster --tls-cert-file --tls-key-file --tls-key-file-pass --tls-ca-cert-file --tls-crl-file --tls-protocols --tls-ciphers --tls-ciphersuites --tls-prefer-server-ciphers --tls-auth-clients --tls-auth-clients-user --protected-mode' ;;
     'synod server --data') words_='' ;;
     'synod server --host-file') words_='' ;;
     'synod server --listen') words_='' ;;
@@ -22,6 +22,8 @@ _synod_lookup() {
     'synod server --http') words_='' ;;
     'synod server --http-hosts') words_='' ;;
     'synod server --announce') words_='' ;;
+    'synod server --moved-from') words_='' ;;
+    'synod server --address-check') words_='no yes ' ;;
     'synod server --zone') words_='' ;;
     'synod server --seeds') words_='' ;;
     'synod server --initial-size') words_='' ;;
@@ -292,6 +294,18 @@ _synod_lookup() {
     'synod recover --encryption-key-command') words_='' ;;
     'synod recover --backup-id') words_='' ;;
     'synod recover --backup-until') words_='' ;;
+    'synod repair') words_='' ;;
+    'synod repair --') words_='--help --from --backup-id --cluster-id --s3-region --s3-profile --s3-endpoint --trust-unsigned-until --encryption-key-file --encryption-key-command --at' ;;
+    'synod repair --from') words_='' ;;
+    'synod repair --backup-id') words_='' ;;
+    'synod repair --cluster-id') words_='' ;;
+    'synod repair --s3-region') words_='' ;;
+    'synod repair --s3-profile') words_='' ;;
+    'synod repair --s3-endpoint') words_='' ;;
+    'synod repair --trust-unsigned-until') words_='' ;;
+    'synod repair --encryption-key-file') words_='' ;;
+    'synod repair --encryption-key-command') words_='' ;;
+    'synod repair --at') words_='' ;;
     'synod import') words_='' ;;
     'synod import --') words_='--help --at --replace --database' ;;
     'synod import --at') words_='' ;;

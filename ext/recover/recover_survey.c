@@ -182,7 +182,7 @@ static size_t probe_data(void *ctx, struct io_conn *c, struct bytes in)
     bool good = size != SIZE_MAX && wire_open(bytes_of(in.data, size), &type, &payload);
     if (good && p->auth.state != PEER_AUTH_DONE) {
         peer_auth_step(&p->auth, type, payload, io_conn_out(c));
-        if (p->auth.state == PEER_AUTH_DONE) wire_put_probe(io_conn_out(c), false);
+        if (p->auth.state == PEER_AUTH_DONE) wire_put_probe(io_conn_out(c), false, 0);
         if (p->auth.state != PEER_AUTH_FAILED) return size;
     }
     p->refuses = !good || type != WIRE_SEED || !wire_get_seed(payload, &answer);
@@ -227,7 +227,7 @@ static void probe_start(struct probe *p, struct bytes secret, bool uses_psk)
     if (!p->conn) return;
     peer_auth_begin(&p->auth, uses_psk ? (struct bytes){0} : secret, true, nonce,
                     io_conn_out(p->conn));
-    if (p->auth.state == PEER_AUTH_DONE) wire_put_probe(io_conn_out(p->conn), false);
+    if (p->auth.state == PEER_AUTH_DONE) wire_put_probe(io_conn_out(p->conn), false, 0);
 }
 
 static int probes_run(const struct recover_survey *s, struct probes *all)

@@ -112,13 +112,14 @@ static struct {
     const struct engine_ops *real;
     struct world *w;
     uint32_t host;
-    uint64_t ingest_ms, wipe_ms;
+    uint64_t ingest_ms, wipe_ms, wipes;
 } slow;
 
 static int ingest_slowly(struct engine *e, struct engine_source *source)
 {
     uint64_t ms = source->wipe_count ? slow.wipe_ms : slow.ingest_ms;
     if (world_runs_work(slow.w, slow.host)) world_delay_work(slow.w, slow.host, ms * MILLISECOND);
+    slow.wipes += source->wipe_count;
     return slow.real->ingest(e, source);
 }
 
@@ -132,6 +133,7 @@ static void slow_down(struct fixture *f, uint32_t i, uint64_t ingest_ms, uint64_
     slow.host = i;
     slow.ingest_ms = ingest_ms;
     slow.wipe_ms = wipe_ms;
+    slow.wipes = 0;
     e->ops = &slow.ops;
 }
 
@@ -233,7 +235,7 @@ TEST(a_replica_that_installs_a_snapshot_keeps_few_entries_in_memory)
     }
     start(&f);
     write_values(&f, "key", 10, 10);
-    slow_down(&f, f.late, 0, 20000);
+    slow_down(&f, f.late, 20000, 20000);
     group_rebuild(group_at(&f, f.late), "a test");
     cluster_run(&f.c, 2000);
     for (int i = 0; i < 150; i++) {
@@ -242,6 +244,7 @@ TEST(a_replica_that_installs_a_snapshot_keeps_few_entries_in_memory)
     }
     assert_true(paxos_installing(group_at(&f, f.late)->px));
     assert_in_range(memory_at(&f, f.late), 1u << 20, 3u << 20);
+    slow.ingest_ms = 0;
     await_caught_up(&f, 30);
     cluster_deinit(&f.c);
 }
@@ -428,6 +431,8 @@ TEST(a_receiver_that_deletes_its_old_data_for_minutes_is_not_given_up, CI)
     struct fixture f;
     begin_slow_transfer(&f);
     slow_down(&f, f.late, 0, 120000);
+    while (!f.c.member[f.late].installs && !slow.wipes) cluster_run(&f.c, 100);
+    slow.wipe_ms = 0; /* each further ingestion deletes only a small range */
     await_caught_up(&f, 200);
     assert_int_equal(count_sends(&f), 1);
     cluster_deinit(&f.c);
@@ -469,7 +474,7 @@ TEST(a_receiver_rejects_a_second_sender)
     cluster_deinit(&f.c);
 }
 
-TEST(the_new_leader_takes_over_if_the_former_one_restarts)
+TEST(a_transfer_continues_by_range_if_its_sender_restarts)
 {
     struct fixture f;
     begin_slow_transfer(&f);
@@ -478,8 +483,10 @@ TEST(the_new_leader_takes_over_if_the_former_one_restarts)
     cluster_kill(&f.c, f.leader);
     cluster_start(&f.c, f.leader);
     cluster_run(&f.c, 6000);
-    assert_int_equal(count_sends(&f), 2);
     await_caught_up(&f, 50);
+    for (int s = 0; s < 50 && !f.c.member[f.late].repairs; s++) cluster_run(&f.c, 1000);
+    assert_int_equal(f.c.member[f.late].repairs, 1);
+    assert_int_equal(count_sends(&f), 1);
     cluster_deinit(&f.c);
 }
 
@@ -511,9 +518,10 @@ TEST(a_replica_that_waits_for_a_snapshot_does_not_pin_the_wal_of_other_groups, C
     start(&f);
     write_values(&f, "{b}", 10, 10);
     assert_int_equal(group_at_slot(node_at(&f, f.late), 3300)->id, 0); /* the slot of {b} */
-    slow_down(&f, f.late, 0, 60000);
+    slow_down(&f, f.late, 60000, 60000);
     group_rebuild(group_at(&f, f.late), "a test");
     cluster_run(&f.c, 3000);
+    slow.ingest_ms = slow.wipe_ms = 0;
     write_values(&f, "{b}", 3, 3);
     for (int i = 0; i < 50; i++) {
         write_values(&f, "{a}", 8, 5);

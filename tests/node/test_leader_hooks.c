@@ -326,7 +326,7 @@ TEST(a_read_is_stale_after_its_term_and_does_not_start_a_rebuild)
     tear_down(&f);
 }
 
-TEST(a_failed_read_starts_a_rebuild)
+TEST(a_failed_read_marks_the_replica_as_damaged)
 {
     struct fixture f;
     set_up(&f, 1);
@@ -334,7 +334,7 @@ TEST(a_failed_read_starts_a_rebuild)
     replica_read(group_of_key(&f, "{a}"), slow_read, count_read, &f);
     cluster_run(&f.c, 6000);
     expect_reads(&f, 0, 1, 0);
-    assert_int_equal(group_of_key(&f, "{a}")->rebuild.suspect, REPLICA_SUSPECT);
+    assert_int_equal(group_of_key(&f, "{a}")->rebuild.suspect, REPLICA_DAMAGED);
     tear_down(&f);
 }
 

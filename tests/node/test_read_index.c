@@ -170,7 +170,7 @@ TEST(the_leader_learns_of_the_reads_at_followers)
     rig_deinit(&r);
 }
 
-TEST(a_follower_that_cannot_read_its_store_forwards_the_read_and_is_rebuilt)
+TEST(a_follower_that_cannot_read_its_store_forwards_the_read_and_is_repaired)
 {
     struct rig r;
     rig_init(&r, 3, 1);
@@ -182,8 +182,12 @@ TEST(a_follower_that_cannot_read_its_store_forwards_the_read_and_is_rebuilt)
     engine_mem_corrupt(r.c.member[r.follower].disk, BYTES("\0\1"), BYTES("\xff\xff"));
     client_check(r.reader, "GET k", BULK(1));
     assert_int_equal(served(&r), 0);
-    cluster_run(&r.c, 20000);
-    assert_true(r.c.member[r.follower].installs > 0);
+    cluster_run(&r.c, 5000);
+    assert_true(node_wants_restart(follower(&r))); /* to remove the damaged file */
+    cluster_kill(&r.c, r.follower), cluster_start(&r.c, r.follower);
+    cluster_run(&r.c, 15000);
+    assert_true(r.c.member[r.follower].repairs > 0);
+    r.reader = client_open(&r.c, r.follower);
     client_check(r.reader, "GET k", BULK(1));
     assert_int_equal(served(&r), 1);
     rig_deinit(&r);

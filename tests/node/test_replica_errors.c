@@ -202,7 +202,7 @@ static void delete_row(void *key, struct view *v)
     if (view_get(v, *(struct bytes *)key, &value) == VIEW_FOUND) view_del(v, *(struct bytes *)key);
 }
 
-TEST(a_background_write_that_cannot_read_fails_and_has_its_replica_rebuilt)
+TEST(a_background_write_that_cannot_read_fails_and_has_its_replica_checked)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 3);
@@ -219,8 +219,9 @@ TEST(a_background_write_that_cannot_read_fails_and_has_its_replica_rebuilt)
     world_enter(c.w, leader);
     assert_int_equal(replica_write(group_find(c.member[leader].node, 0), &w, NULL), SHARD_FAILED);
     world_leave(c.w, leader);
+    assert_int_equal(group_find(c.member[leader].node, 0)->rebuild.suspect, REPLICA_DAMAGED);
     expect_equal_replicas(&c, 0);
-    assert_int_equal(c.member[leader].installs, 1);
+    assert_int_equal(c.member[leader].repairs, 1);
     cluster_deinit(&c);
 }
 

@@ -8,6 +8,7 @@ import collections
 import contextlib
 import itertools
 import os
+import pathlib
 import re
 import shutil
 import signal
@@ -91,6 +92,7 @@ class Nemesis:
         self.clients = None  # a soak.History, set by the caller
         self.spans = []  # (name, start, end) in monotonic seconds
         self.counts = collections.Counter()
+        self.expected_damage = collections.defaultdict(list)  # by host: ranges of offsets in its log
 
     @contextlib.contextmanager
     def span(self, name, nodes=()):
@@ -354,6 +356,29 @@ class Nemesis:
             self.wait("the cluster has its old members", lambda: all(
                 {row["id"] for row in n.status()["nodes"]} == {m.id for m in self.members} for n in self.members))
 
+    def bad_blocks(self):
+        """Damages a block on several members at once. Each group keeps an intact replica."""
+        def files(n):
+            return [path for path in pathlib.Path(n.dir).glob("engine/*.sst") if path.stat().st_size > 200000]
+        holders = self.cluster.others(self.witness)
+        nodes = self.rng.sample(holders, min(2, len(holders) - 1, self.layout.replicas - 1))
+        with Ballast(self.members[0]):
+            self.wait("the nodes have files", lambda: all(map(files, nodes)))
+        logged, damaged = {n: len(n.log_text()) for n in self.hosts}, []
+        with self.span("bad blocks", nodes):
+            with self.killed(nodes):
+                for n in nodes:
+                    with open(path := max(files(n), key=lambda p: p.stat().st_size), "r+b") as file:
+                        file.seek(int(path.stat().st_size * self.rng.uniform(0, 0.8)))
+                        byte = file.read(1)[0]
+                        file.seek(-1, 1), file.write(bytes([byte ^ 1]))
+                    damaged.append((n, path))
+            for n, path in damaged:  # the digest reads all rows
+                self.wait("the damaged file is removed", lambda n=n, path=path: not path.exists() or not n.do("SYNOD", "DIGEST"), pause=1)
+            self.await_health()
+        for n in self.hosts:
+            self.expected_damage[n].append(range(logged[n], len(n.log_text())))
+
     def set_transfer_rate(self, rate):
         for n in self.members:
             expect(not isinstance(reply := self.cluster.execute("CONFIG", "SET", "snapshot-rate", rate, node=n), Err), reply)
@@ -366,8 +391,10 @@ class Nemesis:
 
     def episode(self):
         is_upgraded = all(self.programs[n] == self.env.synod for n in self.members)  # G38 assumes that
+        is_finished = is_upgraded and figure(self.members[0], "cluster_version") >= 27  # G37 assumes that
         self.rng.choice([self.disturb] * 9 + [self.storage_work] * 3 + [self.erasure, self.split_and_merge, self.replace_node] +
-                        [self.copied_machine, self.copied_machine, self.missing_volume] * is_upgraded)()
+                        [self.copied_machine, self.copied_machine, self.missing_volume] * is_upgraded +
+                        [self.bad_blocks] * 2 * is_finished)()
 
     def episodes(self):
         """Yields after each episode whether the run may end there. With --before, they begin with a

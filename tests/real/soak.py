@@ -604,10 +604,11 @@ def draw(path, title, calls, spans):
     print("# the chart is", path)
 
 
-def check_logs(hosts):
+def check_logs(nemesis):
     """The cluster repairs a damaged replica or backup by itself, which would hide the bug."""
-    for n in hosts:
-        lines = [line for line in n.log_text().splitlines() if BAD_LOG_LINE.search(line)]
+    for n in nemesis.hosts:
+        lines = [line[0] for line in re.finditer(".+", n.log_text())
+                 if BAD_LOG_LINE.search(line[0]) and not any(line.start() in part for part in nemesis.expected_damage[n])]
         expect(not lines, f"node {n.number} logged:", *lines[:3])
 
 
@@ -649,7 +650,7 @@ def soak_with_faults(env, nemesis):
     databases, stored = check_data(env, cluster, workload, mirror)
     check_encryption(cluster, target)
     check_index(check_backup(env, cluster, key, target, databases), stored, env.rng)
-    check_logs(nemesis.hosts)
+    check_logs(nemesis)
 
 
 @scenario(limit=None, backends=("auto",), real_timers=True)

@@ -154,7 +154,8 @@ struct sim_options {
     X(full_disk_episodes) X(full_disk_reads) X(full_disk_deletes) X(full_disk_rejections)          \
     X(full_disk_recoveries)                                                                        \
     /* counters of storage engine faults and repairs */                                            \
-    X(store_error) X(store_fatal_errors) X(store_corruption) X(store_repairs) X(bad_blocks) X(ranges_filled)                      \
+    X(store_error) X(store_fatal_errors) X(store_corruption) X(store_repairs)                      \
+    X(bad_blocks) X(ranges_filled)                                                                 \
     /* runs in which the nodes' counters start near 2^16, 2^31 or 2^32, to test overflow */        \
     X(counters_16) X(counters_31) X(counters_32)                                                   \
     /* runs in which colocation rules cover the keys of some workloads */                          \

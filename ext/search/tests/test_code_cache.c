@@ -217,6 +217,7 @@ TEST(a_drop_a_flush_and_writes_without_searches_end_a_table)
     set_up(&f, 2, false);
     write_random(&f, 20), check_cache(&f);
     client_check(f.k, "FT.DROPINDEX i", OK);
+    cluster_run(&f.c, 100); /* the reply does not wait for the other group to apply the commit */
     assert_int_equal(cache_info(&f, "fields"), 0);
     write_random(&f, 20), create_index(&f), check_cache(&f);
     for (int round = 0; round < 60; round++) write_random(&f, 20);

@@ -50,6 +50,13 @@ int64_t commit_clock_now_ms(const struct commit_clock *c, int64_t wall_ms, uint6
     return ms > wall_ms ? ms : wall_ms;
 }
 
+bool commit_clock_pass(struct commit_clock *c, int64_t ms, int64_t wall_ms, uint64_t now_ns)
+{
+    if (commit_clock_now_ms(c, wall_ms, now_ns) <= ms) return false;
+    commit_clock_observe(c, commit_ts_first(ms + 1), now_ns);
+    return true;
+}
+
 uint64_t commit_clock_issue(struct commit_clock *c, int64_t wall_ms, uint64_t now_ns)
 {
     uint64_t commit_ts = commit_ts_first(commit_clock_now_ms(c, wall_ms, now_ns));

@@ -15,6 +15,7 @@
 #ifndef SYNOD_NODE_CORE_COMMIT_CLOCK_H
 #define SYNOD_NODE_CORE_COMMIT_CLOCK_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 struct commit_clock {
@@ -31,6 +32,9 @@ struct commit_clock {
 void commit_clock_observe(struct commit_clock *c, uint64_t commit_ts, uint64_t now_ns);
 /* Returns the Unix time in ms that a timestamp issued now would have at least. */
 int64_t commit_clock_now_ms(const struct commit_clock *c, int64_t wall_ms, uint64_t now_ns);
+/* Returns false until the millisecond `ms` has ended. After true, all new timestamps are later.
+ * Skipping ahead instead would let a loop of commands drive the clock into the future. */
+bool commit_clock_pass(struct commit_clock *c, int64_t ms, int64_t wall_ms, uint64_t now_ns);
 /* Returns a timestamp above all that were issued or observed. */
 uint64_t commit_clock_issue(struct commit_clock *c, int64_t wall_ms, uint64_t now_ns);
 

@@ -84,22 +84,19 @@ static void describe_flush(const struct flush_event *f, struct buf *out)
                f->is_certain ? "" : " (outcome unknown)", date, (int)(f->point_ms % 1000));
 }
 
-bool event_log_flush(struct node *n, const struct flush_event *f)
+void event_log_flush(struct node *n, const struct flush_event *f)
 {
     struct event_log *log = log_of(n);
     SCOPED_BUF text = {0};
     describe_flush(f, &text);
     bool limits = f->kind == FLUSH_PREFIX_MATCH;
-    bool has_line = admits_flush(&log->flush_lines[limits], f, n->now, FLUSH_LINE_EVERY);
-    if (has_line)
+    if (admits_flush(&log->flush_lines[limits], f, n->now, FLUSH_LINE_EVERY))
         node_log(n, LOG_LEVEL_INFO, "this node ran %.*s%s%s", (int)text.size,
                  (const char *)text.data, f->address ? "; client addr=" : "",
                  f->address ? f->address : "");
     uint64_t every_ns = FLUSH_EVENT_EVERY * (node_is_small(n) ? 6 : 1);
-    bool has_event = admits_flush(&log->flush_events[limits], f, n->now, every_ns);
-    if (has_event)
+    if (admits_flush(&log->flush_events[limits], f, n->now, every_ns))
         event_log_add(n, "flush", -1, -1, "%.*s", (int)text.size, (const char *)text.data);
-    return has_line || has_event;
 }
 
 uint64_t event_log_last_id(const struct node *n)

@@ -45,8 +45,8 @@ struct flush_event {
 
 /* Records a flush as an event and in the server log. Each database and each user has its own rate
  * limit, so that a tenant can neither displace other events nor hide another database's flush.
- * FLUSH_PREFIX_MATCH has limits apart from the others. Returns false if nothing was recorded. */
-bool event_log_flush(struct node *n, const struct flush_event *f);
+ * FLUSH_PREFIX_MATCH has limits apart from the others. */
+void event_log_flush(struct node *n, const struct flush_event *f);
 /* Returns the id of the latest event, or 0. */
 uint64_t event_log_last_id(const struct node *n);
 /* Returns one of the latest EVENT_LOG_ENTRIES events. It is valid until the next one is added. */

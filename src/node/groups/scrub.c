@@ -18,9 +18,10 @@
 
 #define PASS_DURATION (86400ull * 1000 * MS) /* target duration of a scan of all files */
 #define PAUSE_MAX     (600ull * 1000 * MS)
-#define RATE          (8u << 20)  /* read rate in bytes per second */
-#define RATE_URGENT   (64u << 20) /* read rate after a failed read */
-#define SALVAGE_PAUSE (2000 * MS) /* doubles while the damage stays */
+#define RATE          (8u << 20)   /* read rate in bytes per second */
+#define RATE_URGENT   (64u << 20)  /* read rate after a failed read */
+#define SALVAGE_PAUSE (2000 * MS)  /* doubles while the damage stays */
+#define LOG_EVERY     (60000 * MS) /* each failed read finds the same damage again */
 #define CHECK_EVERY   (100 * MS)
 #define RESTART_DELAY (2000 * MS)  /* at most; nodes should not restart at the same time */
 #define RESTART_WAIT  (10000 * MS) /* for absent voters, without which a restart stops a group */
@@ -32,7 +33,7 @@ struct scrub {
     uint64_t at; /* of the next scan */
     enum { INTACT, SALVAGING, SALVAGED } state;
     struct range_set unreadable; /* the result of the last complete salvage */
-    uint64_t salvage_at, salvage_pause;
+    uint64_t salvage_at, salvage_pause, logged_at;
     uint64_t check_at, restart_at; /* restart_at is 0 while a replica lacks another copy */
     /* arguments and results of the running pool work */
     uint64_t cursor, size, rate;
@@ -94,7 +95,10 @@ static void scan_done(void *ctx)
     struct node *n = s->node;
     finish(s);
     if (s->damage.description[0]) {
-        node_log_event(n, LOG_LEVEL_ERROR, "disk", "%s; check the disk", s->damage.description);
+        if (s->state == INTACT || n->now > s->logged_at + LOG_EVERY) {
+            node_log_event(n, LOG_LEVEL_ERROR, "disk", "%s; check the disk", s->damage.description);
+            s->logged_at = n->now;
+        }
         if (s->state == INTACT) s->salvage_pause = SALVAGE_PAUSE;
         s->state = SALVAGING;
         s->salvage_at = n->now;

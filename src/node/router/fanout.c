@@ -213,28 +213,39 @@ static void delete_begin(struct request *p)
     }
 }
 
-static void delete_continue(struct request *p)
+/* The deletions begin in the millisecond after the restore point. */
+static void delete_after_point(struct timer *timer)
 {
-    p->fanout.surveys = false;
-    delete_scan(p);
+    struct request *p = LIST_OF(timer, struct request, fanout.pause);
+    struct node *n = p->node;
+    if (!commit_clock_pass(&n->commit_clock, p->fanout.point_ms, node_trusted_ms(n), n->now))
+        return timer_set(&n->timers, timer, n->now + MS / 2);
+    request_release_parent(p);
+    p->abandoned ? request_free(p) : delete_scan(p);
 }
 
-/* Records the restore point before the first deletion, and moves the commit clock past it. The
- * limits of the event log keep a loop of commands from driving that clock ahead. */
+static void delete_continue(struct request *p)
+{
+    if (!p->fanout.surveys) return delete_scan(p);
+    p->fanout.surveys = false;
+    p->fanout.point_ms = commit_ts_ms(p->node->commit_clock.latest);
+    p->fanout.pause.fire = delete_after_point;
+    request_claim_parent(p);
+    delete_after_point(&p->fanout.pause);
+}
+
 static void delete_record(struct request *p)
 {
-    struct node *n = p->node;
     struct bytes pattern = p->args.v[1];
     bool has_prefix = pattern.size && !memchr("*?[", pattern.data[0], 3);
     struct flush_event e = {has_prefix ? FLUSH_PREFIX_MATCH : FLUSH_ANY_MATCH,
                             1ull << p->caller.db,
-                            commit_ts_ms(n->commit_clock.latest),
+                            p->fanout.point_ms,
                             .is_certain = true,
                             .user_id = p->caller.user_id,
                             .address = p->client && p->client->conn ? p->client->conn->peer : NULL};
     p->fanout.recorded = true;
-    if (event_log_flush(n, &e))
-        commit_clock_observe(&n->commit_clock, commit_ts_first(e.point_ms + 1), n->now);
+    event_log_flush(p->node, &e);
 }
 
 /* Handles the reply to a SCAN, or to the UNLINK of its keys. */

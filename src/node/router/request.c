@@ -187,6 +187,7 @@ void request_free(struct request *r)
     trace_end(r->trace.timeline);
     if (r->key_wait.waiter) waits_drop(&group_of(r->node, r->group)->waits, r->key_wait.waiter);
     if (r->frontend.blocked) r->node->hooks.router->on_free(r);
+    if (r->fanout.pause.heap_index) timer_cancel(&r->node->timers, &r->fanout.pause);
     leader_order_advance(r);
     lock_order_leave(&r->lock.claim);
     offload_free(r);

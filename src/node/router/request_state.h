@@ -130,7 +130,9 @@ struct request_fanout {
     uint32_t children;
     int64_t sum;
     uint64_t items;
-    uint64_t cursor; /* SCAN: the position to continue from */
+    uint64_t cursor;  /* SCAN: the position to continue from */
+    int64_t point_ms; /* DELMATCH: its restore point, and the timer that waits for the end of it */
+    struct timer pause;
 };
 
 /* The progress of a request that a module of the frontend carries out in steps. */

@@ -584,6 +584,10 @@ const struct command local_commands[] = {
         "Returns the recent elections, outages, node changes, moves, splits and merges that this "
         "node saw",
         "[after-id]"),
+    SUB("fill", "synod", -2, CMD_ADMIN | CMD_NOMULTI | CMD_NOSCRIPT | CMD_NOBEGIN, "cluster",
+        "synod 0.14", "O(N) where N is the number of groups",
+        "Exchanges rows that no replica can read with `synod repair`", "[answer]",
+        .traits = CMD_CHANGES_NODE),
     SUB("follow", "synod", -3, CMD_ADMIN | CMD_NOSCRIPT | CMD_NOBEGIN | CMD_FENCE, "cluster",
         "synod 0.10", "O(N) where N is the number of groups or sources",
         "Controls the mode in which only a live migration writes, and stores its checkpoints",
@@ -602,10 +606,6 @@ const struct command local_commands[] = {
         "estimated recent command count; or with PAIR, two keys that were used together, each with "
         "its database and slot",
         "[PAIR]"),
-    SUB("fill", "synod", -2, CMD_ADMIN | CMD_NOMULTI | CMD_NOSCRIPT | CMD_NOBEGIN, "cluster",
-        "synod 0.14", "O(N) where N is the number of groups",
-        "Exchanges rows that no replica can read with `synod repair`", "[answer]",
-        .traits = CMD_CHANGES_NODE),
     SUB("plan", "synod", 2, CMD_ADMIN | CMD_LOADING, "cluster", "synod 0.1",
         "O(N) where N is the number of nodes and groups",
         "Returns the moves that would balance the cluster, as text", ""),

@@ -323,6 +323,7 @@ bool jobs_may_fail(uint32_t conditions, struct bytes reason)
         {JOBS_FAULTS, "TXNABORT"},
         {JOBS_FAULTS, "OOM"},
         {JOBS_FAULTS, "group 0 kept losing its leader"},
+        {JOBS_BAD_BLOCKS, "the leader failed to read from its storage engine"},
         {JOBS_TOO_MANY_KEYS, "the limit for INTO"},
         {JOBS_REPEATS_KEY, "several rows have the key '" JOBS_REPEATED_KEY "'"},
         {JOBS_FOLLOWING, "READONLY this cluster is following"},

@@ -97,6 +97,7 @@ bool jobs_rows_equal(const struct jobs_rows *got, const struct jobs_rows *expect
 #define JOBS_FOLLOWING       8u  /* the job writes keys, and follow mode may have been on */
 #define JOBS_TOO_MANY_KEYS   16u /* the job's result has more keys than INTO stores */
 #define JOBS_REPEATS_KEY     32u /* several rows for INTO have the same key */
+#define JOBS_BAD_BLOCKS      64u /* all replicas may have had damaged data at the same time */
 /* Returns true if a job's failure with the error message `reason` is acceptable under the given
  * `conditions`, such as injected faults or a dropped snapshot. */
 bool jobs_may_fail(uint32_t conditions, struct bytes reason);

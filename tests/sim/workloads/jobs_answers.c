@@ -217,6 +217,7 @@ static void check_failure(struct job_workload *k, const struct job_client *w, st
         world |= JOBS_TOO_MANY_KEYS;
     if (e->uses_client_snapshot && w->dropped) world |= JOBS_DROPPED;
     if (e->plan.kind == JOBS_FAILING && (!e->known || e->fails)) world |= JOBS_HIT_FAILING_KEY;
+    if (s->result->cover.bad_blocks) world |= JOBS_BAD_BLOCKS;
     if (e->plan.repeats_key) world |= JOBS_REPEATS_KEY;
     SIM_COUNT(k->pool.s, jobs_failed);
     world_log(s->w, s->clients_host, "%s failed: %.*s", e->name, (int)reason.size,

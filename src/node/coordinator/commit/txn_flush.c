@@ -12,15 +12,11 @@ void transaction_note_flush(struct transaction *t, const struct view *v)
                                   commit_ts_ms(t->node->commit_clock.latest)};
 }
 
-/* Skipping to the next millisecond would let a loop of flushes drive the clock ahead. */
 bool transaction_pass_restore_point(struct transaction *t)
 {
     struct node *n = t->node;
-    if (!t->flush.point_ms) return true;
-    if (commit_clock_now_ms(&n->commit_clock, node_trusted_ms(n), n->now) <= t->flush.point_ms)
-        return false;
-    commit_clock_observe(&n->commit_clock, commit_ts_first(t->flush.point_ms + 1), n->now);
-    return true;
+    return !t->flush.point_ms ||
+           commit_clock_pass(&n->commit_clock, t->flush.point_ms, node_trusted_ms(n), n->now);
 }
 
 void transaction_record_flush(const struct transaction *t, uint8_t outcome)
@@ -33,8 +29,8 @@ void transaction_record_flush(const struct transaction *t, uint8_t outcome)
                             .is_certain = outcome == TXN_COMMITTED,
                             .user_id = t->r->caller.user_id,
                             .address = c && c->conn ? c->conn->peer : NULL};
-    if (e.dbs) (void)event_log_flush(t->node, &e);
+    if (e.dbs) event_log_flush(t->node, &e);
     e.kind = FLUSH_SWAP;
     e.dbs = t->flush.swapped_dbs;
-    if (e.dbs) (void)event_log_flush(t->node, &e);
+    if (e.dbs) event_log_flush(t->node, &e);
 }
