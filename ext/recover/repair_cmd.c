@@ -1,6 +1,6 @@
 /* synod repair: fetches from the backup the keys that no replica can read
  * (docs/how-to/recover.md). The command acts as one more source of the nodes' repairs
- * (node/replica/repair.h). It replays the affected slots into a scratch engine, and answers the
+ * (node/groups/repair.h). It replays the affected slots into a scratch engine, and answers the
  * requests that SYNOD FILL returns. */
 #include "backup/replay.h"
 #include "cli/backup/backup_args.h"

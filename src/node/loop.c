@@ -12,7 +12,7 @@
 #include "node/frontend/read_rounds.h"
 #include "node/report/encryption_status.h"
 #include "node/loop.h"
-#include "node/replica/repair.h"
+#include "node/groups/repair.h"
 #include "base/array.h"
 #include "node/replica/leader_hooks.h"
 #include "node/replica/disk_space.h"

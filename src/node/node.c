@@ -8,6 +8,7 @@
 #include "node/coordinator/commit/txn_commit.h"
 #include "node/core/feature.h"
 #include "node/db_snapshot/db_snapshot.h"
+#include "node/groups/repair.h"
 #include "redis/command/token_rows.h"
 #include "node/replica/log_hooks.h"
 #include "node/replica/background.h"
@@ -199,6 +200,9 @@ static const struct replica_hooks replica_hooks = {.map_row = ring_row_stored,
                                                    .slots_changed = groups_update_routes,
                                                    .unreadable = node_scrub,
                                                    .may_flush = groups_have_room_for_flush,
+                                                   .restart_repair = repair_restart,
+                                                   .stop_repair = repair_stop,
+                                                   .read_failed = repair_on_read_error,
                                                    .on_timer = group_on_timer};
 static const struct router_hooks router_hooks = {.intercept_reply = frontend_on_reply,
                                                  .measure_client = user_memory_measure,

@@ -15,6 +15,7 @@
 #include "base/log_level.h"
 #include "base/node_id.h"
 #include "base/trace.h"
+#include "node/host_info.h"
 #include "paxos/paxos.h"
 #include "ring/ring.h"
 #include "store/engine.h"
@@ -359,38 +360,6 @@ uint64_t node_rolled_back_disk_id(struct io *io);
  * member. Returns 0 or a negative errno. */
 int node_reset_for_rejoin(struct io *io);
 
-/* The options that control access to a node, and that should be the same on all nodes. */
-enum node_access_option {
-    NODE_ACCESS_PASSWORD,
-    NODE_ACCESS_SECRETS,
-    NODE_ACCESS_AUTHORITIES,
-    NODE_ACCESS_CLIENT_CERTS,
-    NODE_ACCESS_OPTIONS
-};
-
-/* Values that the embedding program fills in for INFO, status and metrics. */
-struct node_host_info {
-    /* When the first of the node's certificate, its issuers and their revocation lists expires, in
-     * Unix time; 0: no TLS certificate. */
-    int64_t certificate_expiry_s;
-    /* The key of the node's certificate (ring/certificates.h), and the Unix time at which that
-     * certificate ends. The id is NULL if no removal may revoke the certificate. */
-    const char *key_id;
-    int64_t key_expiry_s;
-    /* A short hash of each option's value, which peers compare; 0: the option is not in use. */
-    uint16_t access_digest[NODE_ACCESS_OPTIONS];
-    /* Why the node's files would fail at its next start, as one line; empty if they would not. */
-    char start_problem[512];
-    uint32_t tls_loads;             /* how often the TLS files were reloaded */
-    uint64_t audit_lost_bytes;      /* audit log output that could not be written */
-    bool key_reload_failed;         /* the last attempt to read the master keys again failed */
-    uint32_t plaintext_quarantines; /* set-aside data directories that are not encrypted */
-    struct node_io_threads {
-        uint32_t count; /* configured, whether or not they are in use */
-        bool active;
-        uint64_t clients, reads, writes; /* served by the threads */
-    } io_threads;
-};
 struct node_host_info *node_host_info(struct node *n);
 /* Returns the handler of client connections, so that the I/O backend can tell them from peers. */
 const struct io_handler *node_client_handler(void);

@@ -2,7 +2,7 @@
  * and no readable copy is deleted first. */
 #include "cluster.h"
 #include "node/groups/groups.h"
-#include "node/replica/repair.h"
+#include "node/groups/repair.h"
 #include "shard/key_layout.h"
 #include "store/cache.h"
 

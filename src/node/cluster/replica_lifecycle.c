@@ -15,7 +15,7 @@
 #include "base/mem.h"
 #include "paxos/msg.h"
 #include "node/replica/receipts.h"
-#include "node/replica/repair.h"
+#include "node/groups/repair.h"
 
 #include <stdio.h>
 

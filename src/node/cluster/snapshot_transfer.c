@@ -19,7 +19,7 @@
  * otherwise send one snapshot after another.
  *
  * If either side restarts, or the sender cannot read its rows, the receiver keeps what it has. It
- * applies the log from there, and its repair fetches the rest from any replica (replica/repair.h).
+ * applies the log from there, and its repair fetches the rest from any replica (groups/repair.h).
  *
  * The shard layer ingests the rows on the receiver (shard/snapshot.h). The receiver's
  * acceptor keeps voting meanwhile. A witness needs only the header. */
@@ -27,7 +27,7 @@
 #include "node/cluster/invariants.h"
 #include "node/core/pace.h"
 #include "node/core/rtt.h"
-#include "node/replica/repair.h"
+#include "node/groups/repair.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "paxos/msg.h"

@@ -4,7 +4,7 @@
  * differs from the recorded one is rejected, and stops. A node believes only a process that it has
  * reached by dialling (handshake.c). */
 #include "node/cluster/cluster.h"
-#include "node/replica/repair.h"
+#include "node/groups/repair.h"
 #include "node/cluster/address.h"
 #include "node/cluster/agreed_options.h"
 #include "node/cluster/peer_tls.h"

@@ -5,7 +5,7 @@
 #include "node/frontend/report_hooks.h"
 #include "node/core/settings.h"
 #include "node/frontend/server_commands.h"
-#include "node/replica/repair.h"
+#include "node/groups/repair.h"
 #include "node/cluster/zones.h"
 #include "node/frontend/frontend.h"
 #include "base/array.h"

@@ -3,7 +3,7 @@
  * a fast scan.
  *
  * Once a file is found damaged, the engine saves its readable rows and reports the keys that cannot
- * be read. Each replica checks that another one has those keys (replica/repair.h). The node then
+ * be read. Each replica checks that another one has those keys (groups/repair.h). The node then
  * restarts to remove the file, and the replicas fetch the keys. If no other replica has them, the
  * file stays, because the disk may recover.
  *
@@ -11,7 +11,7 @@
  * removed once no replica uses its unreadable rows. */
 #include "node/groups/groups.h"
 #include "node/core/event_log.h"
-#include "node/replica/repair.h"
+#include "node/groups/repair.h"
 #include "base/mem.h"
 
 #include <errno.h>

@@ -12,7 +12,6 @@
 #include "node/replica/catch_up.h"
 #include "node/replica/disk_space.h"
 #include "node/replica/receipts.h"
-#include "node/replica/repair.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -223,7 +222,7 @@ static void apply(struct group *g, const struct paxos_entry *e, bool valid)
     if (g->slot_hi != slot_hi) {
         g->follower.index_min = e->position;
         replica_reads_invalidate(g);
-        repair_restart(g);
+        g->node->hooks.replica->restart_repair(g);
         leader_hooks_reshaped(g);
     }
     if (leader_hooks_any(g)) group_mark_active(g); /* features may wait for this entry */

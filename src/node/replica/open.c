@@ -4,7 +4,6 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/replica/receipts.h"
-#include "node/replica/repair.h"
 #include "paxos/msg.h"
 #include "redis/encoding/object.h"
 
@@ -39,7 +38,7 @@ void group_read_map(struct group *g)
 bool group_open_shard(struct group *g, char *error, size_t error_size)
 {
     struct node *n = g->node;
-    repair_stop(g);
+    g->node->hooks.replica->stop_repair(g);
     txn_prepared_reset(g);
     group_forget_witness_starts(g);
     g->shard = shard_new(&(struct shard_options){.io = n->io,
@@ -113,7 +112,7 @@ bool group_open(struct group *g, const struct shard_record *r, char *error, size
     g->wal.lsn_synced = 0;
     g->retention.chosen_durable = g->retention.hint_next = g->retention.hint_last = 0;
     group_config_changed(g);
-    repair_restart(g);
+    g->node->hooks.replica->restart_repair(g);
     return true;
 }
 
@@ -143,7 +142,7 @@ void group_installed(struct group *g, const struct paxos_config *config)
     paxos_installed(g->px, s->applied, s->last_valid, config, s->config_id,
                     &(struct paxos_sink){group_emit, g});
     group_config_changed(g);
-    repair_restart(g);
+    g->node->hooks.replica->restart_repair(g);
     group_update_wal_floor(g);
     consistency_reset(g);
     group_mark_active(g);
@@ -206,7 +205,7 @@ void group_stop(struct group *g)
             &n->replicas.marks.item[(n->replicas.marks.head + i) % n->replicas.marks.capacity];
         if (m->group == g) m->group = NULL;
     }
-    repair_stop(g);
+    g->node->hooks.replica->stop_repair(g);
     rebuild_reset(g);
     g->lifecycle.absorbed_group = 0;
     memset(g->non_member, 0, sizeof g->non_member);
@@ -218,7 +217,7 @@ void group_deinit(struct group *g)
     if (g->px) paxos_deinit(g->px, &(struct paxos_sink){drop_effect, NULL});
     pins_free(g);
     buf_deinit(&g->freeze_rows);
-    repair_stop(g);
+    g->node->hooks.replica->stop_repair(g);
     rebuild_reset(g);
     shard_write_abandon(g->lifecycle.writing);
     mem_free(g->px);

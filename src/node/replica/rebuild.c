@@ -1,8 +1,8 @@
 /* Keeps a replica with unreliable data from leading, and replaces the state of a suspect one.
  *
- * A *damaged* replica lacks some ranges of keys, which its repair fetches (repair.h). A *suspect*
- * replica has an intact log, but none of its state can be trusted: its checksum differs from the
- * other replicas', or it cannot apply a chosen merge. It requests a snapshot.
+ * A *damaged* replica lacks some ranges of keys, which its repair fetches (groups/repair.h). A
+ * *suspect* replica has an intact log, but none of its state can be trusted: its checksum differs
+ * from the other replicas', or it cannot apply a chosen merge. It requests a snapshot.
  *
  * Both give up their leadership, and keep voting. While no other replica could lead, they keep
  * their data, serve the readable parts and log an error. Until a snapshot has begun, the rebuild
@@ -12,7 +12,6 @@
 #include "node/replica/replica.h"
 #include "node/core/event_log.h"
 #include "node/core/rtt.h"
-#include "node/replica/repair.h"
 #include "base/mem.h"
 
 #define HANDOVER_TIMEOUT (1000 * MS) /* resign if no replica has taken over by then */
@@ -127,15 +126,9 @@ void rebuild_set_damage(struct group *g, const char *reason)
     }
 }
 
-/* A read of a hole is no sign of further damage. */
 bool rebuild_on_read_error(struct group *g)
 {
-    if (g->shard && layers_holes(g->shard->layers)->count) return group_should_step_down(g);
-    if (repair_is_supported(g->node))
-        repair_on_read_error(g);
-    else
-        group_rebuild(g, "the replica's data cannot be read from the storage engine");
-    if (!repair_lost(g)) g->node->hooks.replica->unreadable(g->node);
+    g->node->hooks.replica->read_failed(g);
     return group_should_step_down(g);
 }
 

@@ -46,6 +46,10 @@ struct replica_hooks {
     void (*slots_changed)(struct node *n);
     void (*unreadable)(struct node *n);      /* a read from the storage engine failed */
     bool (*may_flush)(const struct node *n); /* groups_have_room_for_flush */
+    /* repair_restart, repair_stop and repair_on_read_error (groups/repair.h) */
+    void (*restart_repair)(struct group *g);
+    void (*stop_repair)(struct group *g);
+    void (*read_failed)(struct group *g);
     void (*on_timer)(struct timer *timer);
 };
 

@@ -5,6 +5,7 @@
 #define SYNOD_NODE_ROUTER_REQUEST_STATE_H
 
 #include "base/list.h"
+#include "base/timer.h"
 #include "node/router/router.h"
 #include "redis/command/message.h"
 #include "shard/lock_table.h"

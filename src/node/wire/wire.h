@@ -14,6 +14,7 @@
 #include "node/wire/caller.h"
 #include "node/wire/identity.h"
 #include "node/wire/shared_buf.h"
+#include "node/wire/snap.h"
 #include "paxos/lease.h"
 #include "paxos/paxos.h"
 #include "redis/command/message.h"
@@ -297,29 +298,6 @@ struct wire_create {
     struct bytes config; /* encoded */
 };
 
-struct wire_snap {
-    uint32_t group;
-    uint16_t replica;   /* id of the replica that receives the snapshot */
-    uint64_t id;        /* of this transfer; chosen at random by the sender */
-    uint64_t sequence;  /* chunk number from 1, or 0 in a sign of life; in an ack, see the status */
-    uint8_t status;     /* enum wire_snap_status; REFUSED in a CHUNK cancels the transfer */
-    struct bytes bytes; /* BEGIN: the header; CHUNK: the chunk */
-};
-enum wire_snap_status {
-    WIRE_SNAP_CONTINUE, /* chunks up to `sequence` have arrived, and more may be sent */
-    WIRE_SNAP_DONE,
-    WIRE_SNAP_REFUSED,
-    /* The receiver's reply to the start of a snapshot transfer. It already has the chunks up to
-     * number `sequence`, and `bytes` is the last key in them, so the sender can resume from
-     * there. */
-    WIRE_SNAP_BEGUN,
-    WIRE_SNAP_BUSY,    /* the receiver is still deleting its old data, or ingesting */
-    WIRE_SNAP_STALLED, /* the receiver is idle, and has received nothing for a while */
-    /* In a CHUNK: like REFUSED, because the sender cannot read the next rows. Needs
-     * CLUSTER_VERSION_HOLES. */
-    WIRE_SNAP_UNREADABLE,
-};
-
 /* Returns the size of the frame at the start of `in`, including its header; 0 if it is incomplete;
  * SIZE_MAX if the header is invalid. */
 size_t wire_frame_size(struct bytes in);
@@ -375,8 +353,6 @@ void wire_put_joined(struct buf *out, const struct wire_joined *j);
 bool wire_get_joined(struct bytes payload, struct wire_joined *j);
 void wire_put_create(struct buf *out, const struct wire_create *c);
 bool wire_get_create(struct bytes payload, struct wire_create *c);
-void wire_put_snap(struct buf *out, uint8_t type, const struct wire_snap *s);
-bool wire_get_snap(struct bytes payload, struct wire_snap *s);
 /* Appends one client command to `rows`, the payload of a message (COMMAND frame) that forwards a
  * batch of commands to the node that leads their groups. */
 void wire_put_command(struct buf *rows, const struct wire_command *c);

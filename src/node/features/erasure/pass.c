@@ -3,7 +3,7 @@
 #include "node/features/erasure/erasure.h"
 #include "node/frontend/frontend.h"
 #include "node/replica/log_hooks.h"
-#include "node/replica/repair.h"
+#include "node/groups/repair.h"
 #include "node/replica/replica.h"
 
 #define STEP_NS            (20 * MS)

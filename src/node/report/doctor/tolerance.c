@@ -1,7 +1,7 @@
 /* The check of fault tolerance: whether all groups serve, and how many more failures they survive.
  * It also reports the full and slow disks of which the nodes inform each other. */
 #include "node/report/doctor/doctor.h"
-#include "node/replica/repair.h"
+#include "node/groups/repair.h"
 #include "node/cluster/address.h"
 #include "base/quantity.h"
 #include "node/cluster/sickness.h"

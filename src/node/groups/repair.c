@@ -1,10 +1,10 @@
-#include "node/replica/repair.h"
+#include "node/groups/repair.h"
 #include "base/array.h"
 #include "base/mem.h"
 #include "node/core/event_log.h"
 #include "node/core/rtt.h"
 #include "node/replica/background.h"
-#include "node/replica/repair_source.h"
+#include "node/groups/repair_source.h"
 #include "node/replica/replica.h"
 
 #include <inttypes.h>
@@ -192,9 +192,14 @@ bool repair_has_doubts(const struct group *g)
 
 void repair_on_read_error(struct group *g)
 {
-    if (!g->px || !g->shard || g->shard->witness) return;
-    repair_of(g)->read_error_until = g->node->now + READ_ERROR_FOR;
-    update_health(g->rebuild.repair);
+    if (g->shard && holes_of(g)->count) return; /* a read of a hole is no sign of further damage */
+    if (!repair_is_supported(g->node)) {
+        group_rebuild(g, "the replica's data cannot be read from the storage engine");
+    } else if (g->px && g->shard && !g->shard->witness) {
+        repair_of(g)->read_error_until = g->node->now + READ_ERROR_FOR;
+        update_health(g->rebuild.repair);
+    }
+    if (!repair_lost(g)) g->node->hooks.replica->unreadable(g->node);
 }
 
 bool repair_check_copies(struct group *g, const struct range_set *unreadable)

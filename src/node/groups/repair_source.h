@@ -1,7 +1,7 @@
 /* Answers the requests of another replica's repair (repair.h). The source keeps no state between
  * two requests. Threading: event loop only. */
-#ifndef SYNOD_NODE_REPLICA_REPAIR_SOURCE_H
-#define SYNOD_NODE_REPLICA_REPAIR_SOURCE_H
+#ifndef SYNOD_NODE_GROUPS_REPAIR_SOURCE_H
+#define SYNOD_NODE_GROUPS_REPAIR_SOURCE_H
 
 #include "node/replica/group.h"
 #include "shard/range_diff.h"

@@ -1,4 +1,4 @@
-#include "node/replica/repair_source.h"
+#include "node/groups/repair_source.h"
 #include "base/mem.h"
 #include "node/core/pace.h"
 #include "node/replica/background.h"

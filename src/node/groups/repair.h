@@ -14,8 +14,8 @@
  * a damaged file is removed only after another copy of its unreadable keys has been read.
  *
  * Threading: event loop only. */
-#ifndef SYNOD_NODE_REPLICA_REPAIR_H
-#define SYNOD_NODE_REPLICA_REPAIR_H
+#ifndef SYNOD_NODE_GROUPS_REPAIR_H
+#define SYNOD_NODE_GROUPS_REPAIR_H
 
 #include "node/replica/group.h"
 #include "shard/range_diff.h"
@@ -48,7 +48,7 @@ bool repair_on_message(struct node *n, uint16_t from, struct group *g,
 /* Compares all rows of the replica with another one's, and replaces those that differ. */
 void repair_doubt(struct group *g);
 bool repair_has_doubts(const struct group *g);
-/* Makes the replica count as damaged for a few seconds, in which the scrub looks for the cause. */
+/* Makes the replica count as damaged for a few seconds, and has the scrub look for the cause. */
 void repair_on_read_error(struct group *g);
 /* Sets the node's unreadable keys. Returns true once other copies of all those in the replica's
  * slots have been read. */

@@ -1,0 +1,41 @@
+/* What the program that embeds a node tells it about its host (node_host_info). */
+#ifndef SYNOD_NODE_HOST_INFO_H
+#define SYNOD_NODE_HOST_INFO_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+/* The options that control access to a node, and that should be the same on all nodes. */
+enum node_access_option {
+    NODE_ACCESS_PASSWORD,
+    NODE_ACCESS_SECRETS,
+    NODE_ACCESS_AUTHORITIES,
+    NODE_ACCESS_CLIENT_CERTS,
+    NODE_ACCESS_OPTIONS
+};
+
+/* Values that the embedding program fills in for INFO, status and metrics. */
+struct node_host_info {
+    /* When the first of the node's certificate, its issuers and their revocation lists expires, in
+     * Unix time; 0: no TLS certificate. */
+    int64_t certificate_expiry_s;
+    /* The key of the node's certificate (ring/certificates.h), and the Unix time at which that
+     * certificate ends. The id is NULL if no removal may revoke the certificate. */
+    const char *key_id;
+    int64_t key_expiry_s;
+    /* A short hash of each option's value, which peers compare; 0: the option is not in use. */
+    uint16_t access_digest[NODE_ACCESS_OPTIONS];
+    /* Why the node's files would fail at its next start, as one line; empty if they would not. */
+    char start_problem[512];
+    uint32_t tls_loads;             /* how often the TLS files were reloaded */
+    uint64_t audit_lost_bytes;      /* audit log output that could not be written */
+    bool key_reload_failed;         /* the last attempt to read the master keys again failed */
+    uint32_t plaintext_quarantines; /* set-aside data directories that are not encrypted */
+    struct node_io_threads {
+        uint32_t count; /* configured, whether or not they are in use */
+        bool active;
+        uint64_t clients, reads, writes; /* served by the threads */
+    } io_threads;
+};
+
+#endif
