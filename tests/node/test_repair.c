@@ -152,6 +152,23 @@ TEST(a_leader_with_a_bad_block_serves_no_error_and_fetches_only_that_block)
     cluster_deinit(&c);
 }
 
+TEST(a_repair_ends_in_an_idle_group_whose_last_entry_was_chosen_just_before_the_restart)
+{
+    struct cluster c;
+    start(&c, 3);
+    uint32_t leader = cluster_leader(&c, 0), node = (leader + 1) % 3;
+    corrupt(&c, node, 5000, 5200);
+    scrub(&c, node);
+    for (int ms = 0; ms < 10000 && !node_wants_restart(c.member[node].node); ms += 10)
+        cluster_run(&c, 10);
+    client_check(client_open(&c, leader), "SET last 1", "+OK\r\n");
+    cluster_run(&c, 60);
+    cluster_kill(&c, node), cluster_start(&c, node);
+    run(&c, 3000);
+    assert_true(is_healthy_voter(&c, node) && has_same_rows(&c, node, leader));
+    cluster_deinit(&c);
+}
+
 TEST(a_new_replica_is_put_together_from_two_damaged_ones)
 {
     struct cluster c;

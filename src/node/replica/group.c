@@ -17,6 +17,7 @@
 #include <stdio.h>
 
 #define ENTRIES_MAX 1024
+#define FETCH_PAUSE (500 * MS)
 
 /* A replica may have promised the ballot of a replica that no longer exists, while that replica's
  * node keeps sending heartbeats. Nothing would then invalidate the ballot (docs/internals/paxos.md,
@@ -577,6 +578,30 @@ static void resign_while_abstaining(struct group *g)
     group_mark_active(g); /* a member may not be connected yet */
 }
 
+/* After a restart, a replica of an idle group learns by its pre-vote which of its entries are
+ * chosen. One that lacks data sends none, but its repair needs those entries. */
+static void fetch_while_lacking_data(struct group *g)
+{
+    if (!group_lacks_data(g) || paxos_leader(g->px) || paxos_installing(g->px) ||
+        !group_due(g, g->rebuild.fetch_at))
+        return;
+    g->rebuild.fetch_at = g->node->now + FETCH_PAUSE;
+    group_schedule_tick(g, g->rebuild.fetch_at);
+    uint64_t chosen = paxos_chosen(g->px);
+    struct paxos_message m = {.type = PAXOS_FETCH,
+                              .from = g->replica,
+                              .position = chosen + 1,
+                              .chosen = chosen,
+                              .config = g->config_id.position};
+    for (int i = 0; i < g->config.count; i++) {
+        const struct group_peer *gp = group_peer(g, g->config.member[i].node);
+        if (gp && gp->applied > chosen && node_is_reachable(g->node, gp->node) &&
+            (!m.to || gp->leads))
+            m.to = g->config.member[i].replica;
+    }
+    if (m.to) fx_send(g, &(struct paxos_effect){.type = PAXOS_FX_SEND, .message = &m});
+}
+
 /* A quiescent group sets no timer, because each heartbeat extends its deadline. peers_changed wakes
  * it when the heartbeats stop. */
 void group_paxos_tick(struct group *g)
@@ -584,6 +609,7 @@ void group_paxos_tick(struct group *g)
     if (g->node->now >= paxos_deadline(g->px) && may_campaign(g))
         group_step(g, &(struct paxos_event){.type = PAXOS_EV_TICK});
     resign_while_abstaining(g);
+    fetch_while_lacking_data(g);
     catch_up_continue(g);
     bool was_quiescent = g->schedule.quiescent;
     g->schedule.quiescent = g->shard && paxos_is_quiescent(g->px, g->node->now);

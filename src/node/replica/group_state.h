@@ -40,6 +40,7 @@ struct group_rebuild {
     char *reason;               /* short text; NULL while the replica is healthy */
     struct repair *repair;      /* NULL unless one is in progress (repair.c) */
     uint64_t since;             /* when the replica became suspect */
+    uint64_t fetch_at;          /* when to ask for the log again, while no leader is known */
     uint64_t successor_seen_at; /* when another replica was last seen that could lead */
 };
 
