@@ -27,6 +27,9 @@
 /* A step that locks all groups waits for their prepared transactions. A second one proves that the
  * first has also taken effect everywhere. */
 #define BARRIERS 2
+/* A step that changes the role must outlast the clients' older transactions. After a timeout, it
+ * would be the youngest again (seed 502). */
+#define ROLE_STEP_TIMEOUT (3 * DEADLINE_BUDGET_NS)
 /* The feeds of a paused primary can still create their streams. This is 2^24 log positions. */
 #define OBJID_MARGIN (1ull << 40)
 
@@ -356,8 +359,9 @@ static void send_step(struct applier *a, enum step_kind kind, struct standby_sta
     /* A full disk stops new data, but neither a change of the role nor the end of LOADING. */
     bool adds_data = effects.size && next.phase == STANDBY_FOLLOWING && kind != STEP_OTHER;
     const char *name = adds_data ? "synod|standby-step" : "synod|standby-step-free";
-    txn_run(a->node,
-            &(struct router_command){name, arg, 5, on_step, a, .follow_epoch = FOLLOW_STANDBY});
+    uint64_t timeout_ns = next.phase == STANDBY_FOLLOWING ? 0 : ROLE_STEP_TIMEOUT;
+    txn_run(a->node, &(struct router_command){name, arg, 5, on_step, a, .timeout_ns = timeout_ns,
+                                              .follow_epoch = FOLLOW_STANDBY});
 }
 
 static void on_adopted(void *ctx, struct parsed_reply reply)
