@@ -370,7 +370,8 @@ static void print_next_steps(const struct recover *r)
         "  1. Start this node. It serves at once, %s.\n"
         "  2. On each other surviving host, run `synod recover --set-aside`.\n"
         "  3. Start the other hosts with empty data directories, and with %s among their seeds.\n"
-        "  4. Once `synod status` reports ok, check your application, and delete the old files.\n",
+        "  4. Once `synod status` lists all your hosts and reports ok, check your application.\n"
+        "     Only then delete the old files.\n",
         r->node.backup_target ? "and begins a new backup"
                               : "but has NO BACKUP until you set backup-target",
         r->node.peer);

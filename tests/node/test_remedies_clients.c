@@ -1,5 +1,6 @@
 /* The remedies for findings that applications cause (remedy.h). The application keeps running after
  * the remedy, unless the remedy is to stop it. */
+#include "node/core/core.h"
 #include "remedy_application.h"
 
 /* ---- hot keys ---- */
@@ -131,6 +132,11 @@ REMEDY(SPLIT_REVERTED, a_reverted_split_gets_another_attempt, CI)
     for (int s = 0; !strstr(remedy_call(r, "SYNOD STATUS"), "\"goal\":1"); s++, keep_busy(r))
         assert_true(s < 100);
     for (uint32_t i = 1; i < 3; i++) world_cpu(r->c->w, i)->iteration_ns = normal_ns;
+    keep_busy(r);
+    char line[64]; /* the merged group may have another leader, and then nothing is overloaded */
+    snprintf(line, sizeof line, "SYNOD GROUP TRANSFER %u 1",
+             r->c->member[0].node->slot_group[SLOT_COUNT - 1]);
+    remedy_call(r, line);
     remedy_await(r, 10);
     spread_connections(r);
     remedy_run(r, "synod set groups", NULL);

@@ -14,7 +14,7 @@
  *                  or the setting `survive zone` is not met
  *                  "failing": some group has no leader, or no majority whose disks respond
  *                  "joining": the replying node is not yet a member of a cluster
- *                  "refused": the replying node's disk was rolled back, so it does not serve
+ *                  "refused": the replying node has a new address or a rolled-back disk
  *   summary        the state as a sentence (optional)
  *   election_patience_ms
  *                  is added to the election timeout, because most nodes keep pausing (optional)

@@ -62,7 +62,8 @@ void availability_tick(struct node *n);
 
 /* ---- authenticating new connections between nodes (handshake.c) ---- */
 #define TEXT_SECRET_MISMATCH                                                                       \
-    "the two nodes have different cluster secrets; start all nodes with the same --secret-file"
+    "the two nodes have different cluster secrets; start all nodes with the same --secret-file, "  \
+    "unless one of them is a clone that must stay apart"
 /* Registers a connection that was accepted on the peer port and starts its authentication. If too
  * many connections are still in their handshake, the oldest one is closed. */
 void handshake_accept(struct node *n, struct io_conn *c);

@@ -36,8 +36,9 @@
       "Bring back the other nodes. This node then rejoins by itself, and copies their data " \
       "(docs/how-to/recover.md).") \
     X(ADDRESS_UNPROVEN, TOLERANCE, OWN, \
-      "If this machine is a copy, stop it. If its address has changed, restart it with " \
-      "`--moved-from`. Otherwise make the address lead to it (docs/how-to/addresses.md).") \
+      "If this machine is a copy, stop it (docs/how-to/recover.md#cloned-machines). Only if it " \
+      "is the original at a new address, restart it with `--moved-from`. Otherwise make the " \
+      "address lead to it (docs/how-to/addresses.md).") \
     X(COPY_REJECTED, TOLERANCE, OWN, \
       "If that process is a copy of a machine, stop it. Otherwise make its address lead to it " \
       "(docs/how-to/addresses.md).") \
