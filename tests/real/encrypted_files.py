@@ -165,7 +165,7 @@ def snapshots_pass_between_encrypted_and_plain_nodes_and_repair_an_altered_file(
         data = bytearray(path.read_bytes())
         data[len(data) // 2] ^= 1
         path.write_bytes(data)
-    sent = sum(field(n, "all", "snapshots_sent") for n in plain)
+    sent = sum(field(n, "all", "catchup_snapshot_bytes") for n in plain)
     encrypted.start()
 
     def is_reported():
@@ -177,7 +177,7 @@ def snapshots_pass_between_encrypted_and_plain_nodes_and_repair_an_altered_file(
     # A replica has no digest until it is rebuilt, so equal digests alone would prove nothing.
     until(120, "both replicas are rebuilt", lambda: len(encrypted.digests()) == 2, pause=0.2)
     c.expect_equal_digests(seconds=120)
-    expect(sum(field(n, "all", "snapshots_sent") for n in plain) > sent, "no plain node sent a snapshot")
+    expect(sum(field(n, "all", "catchup_snapshot_bytes") for n in plain) > sent, "no plain node sent rows")
     expect_planted(c, encrypted)
     expect_no_secrets(search(encrypted.dir))
 
