@@ -8,10 +8,9 @@ import resource
 import sys
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import SCENARIOS, Err, expect, main, scenario, until
+from harness import Err, expect, main, scenario, until
 from tls import Authority, secured
 
-SCENARIOS.clear()  # importing tls has registered its scenarios
 SECRET = "private-key-or-value"
 CONTAINED = ["env", "-u", "SYNOD_FATAL_ASSERTIONS"]
 LONG_TEXT = "x" * 3000  # LCS of two such strings runs on another thread

@@ -15,12 +15,10 @@ import sys
 import time
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import SCENARIOS, Err, Load, Skip, expect, has_extension, main, run, scenario, until
+from harness import Err, Load, Skip, expect, has_extension, main, run, scenario, until
 from restore import backed_up_cluster
 from standby import catch_up, create_standby, cut_off, reconnect
 from zstd import zstd_frames
-
-SCENARIOS.clear()  # standby.py has registered its own
 
 # They are regular, so that only a search of the decompressed files is sure to find them.
 TRACES = {name: f"trace{name}of{name}person".encode() for name in

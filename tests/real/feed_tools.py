@@ -8,10 +8,9 @@ import shutil
 import sys
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import SCENARIOS, expect, main, run, scenario, until
+from harness import expect, main, run, scenario, until
 from restore import backed_up_cluster, delete, restore_with_groups, wait_point
 
-SCENARIOS.clear()  # those of restore.py
 STREAM = "__feed__:f"
 
 

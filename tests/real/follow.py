@@ -7,10 +7,8 @@ import re
 import sys
 import urllib.request
 
-from harness import SCENARIOS, Err, expect, free_ports, main, run, scenario, until
+from harness import Err, expect, free_ports, main, run, scenario, until
 from restore import backed_up_cluster, delete, restore, wait_point
-
-SCENARIOS.clear()  # importing restore has registered its scenarios
 
 
 def attached(node):

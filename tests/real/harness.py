@@ -775,7 +775,9 @@ def scenario(limit=60, backends=BACKENDS, needs_server=True, tag="verify", real_
     assert tag in TAGS, f"the tag {tag} is not one of {TAGS}"
 
     def register(fn):
-        SCENARIOS.append(Scenario(fn, limit, backends if needs_server else ("",), tag, real_timers))
+        file = next(frame for frame, _ in traceback.walk_stack(inspect.currentframe()) if frame.f_code.co_name == "<module>")
+        if file.f_globals["__name__"] == "__main__":  # A file that is imported for its helpers keeps its scenarios.
+            SCENARIOS.append(Scenario(fn, limit, backends if needs_server else ("",), tag, real_timers))
         return fn
     return register
 

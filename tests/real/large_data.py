@@ -18,10 +18,8 @@ import threading
 import time
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import SCENARIOS, Err, Load, Skip, ThreadGroup, die_with_parent, expect, main, run, scenario, until
+from harness import Err, Load, Skip, ThreadGroup, die_with_parent, expect, main, run, scenario, until
 from restore import backup_info, own_groups, restore_command, wait_point
-
-SCENARIOS.clear()  # restore.py has registered its own
 
 MB = 10**6
 MEMORY_MIB = 256

@@ -21,10 +21,8 @@ import sys
 import tarfile
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import SCENARIOS, Err, Skip, expect, main, require_extension, reserve_ports, run, scenario, until
+from harness import Err, Skip, expect, main, require_extension, reserve_ports, run, scenario, until
 from restore_release import contents, replies_to, without_owner, write
-
-SCENARIOS.clear()  # restore_release.py has registered its own
 
 ARCHIVE = pathlib.Path(__file__).resolve().parents[1] / "previous_version/release-0.13.tar.xz"
 # The nodes find each other at the addresses in their cluster map.

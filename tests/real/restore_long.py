@@ -10,12 +10,10 @@ import sys
 from unittest import mock
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import SCENARIOS, expect, main, peak_memory_mib, refused, run, scenario, until
+from harness import expect, main, peak_memory_mib, refused, run, scenario, until
 from restore import (FAULTS, backed_up_cluster, backup_info, delete, full_backup, kill_the_coordinator, move_a_replica,
                      restore_command, small_backup, split_a_group, transfer_and_restore, wait_point)
 from s3_servers import Minio
-
-SCENARIOS.clear()  # restore.py has registered its own
 
 
 @scenario(limit=120, backends=("epoll",), real_timers=True)

@@ -17,10 +17,8 @@ import sys
 import tarfile
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import SCENARIOS, Err, Skip, expect, main, require_extension, run, scenario, until
+from harness import Err, Skip, expect, main, require_extension, run, scenario, until
 from restore import SMALL, backed_up_cluster, full_backup, restore, wait_point
-
-SCENARIOS.clear()  # restore.py has registered its own
 
 ARCHIVE = pathlib.Path(__file__).resolve().parents[1] / "backup/release-0.13.tar.xz"
 EXPIRY_MS = 2**43  # in the year 2248

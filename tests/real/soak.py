@@ -30,12 +30,10 @@ import threading
 import time
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import SCENARIOS, Err, Skip, ThreadGroup, die_with_parent, encode, expect, main, run, scenario, until
+from harness import Err, Skip, ThreadGroup, die_with_parent, encode, expect, main, run, scenario, until
 from nemesis import BALLAST_DB, BALLAST_KEYS, Ballast, Nemesis, choose_layout
 from network import move_into_a_namespace
 from standby import catch_up, create_standby
-
-SCENARIOS.clear()  # those of the imported modules
 
 MIB = 1 << 20
 MEMORY_BUDGET_MIB = 256  # small, so that the caches and the memtables reach their limits during the warm-up

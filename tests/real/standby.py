@@ -19,12 +19,10 @@ import urllib.request
 from unittest import mock
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import SCENARIOS, Err, ThreadGroup, expect, free_ports, main, refused, require_extension, run, scenario, until
+from harness import Err, ThreadGroup, expect, free_ports, main, refused, require_extension, run, scenario, until
 from ledger import ACCOUNTS, OPENING_BALANCE, Ledger, now_ms
 from restore import backed_up_cluster, restore, restore_command, wait_point
 from s3_servers import Minio
-
-SCENARIOS.clear()  # restore.py has registered its own
 
 GUIDE = pathlib.Path(__file__).resolve().parents[2] / "docs/how-to/standby.md"
 

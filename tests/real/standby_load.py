@@ -12,12 +12,10 @@ import time
 import urllib.parse
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import SCENARIOS, Err, expect, main, run, scenario, until
+from harness import Err, expect, main, run, scenario, until
 from ledger import Ledger
 from restore import SMALL, backed_up_cluster, restore_command, wait_point
 from standby import Auditors, address, catch_up, create_standby, cut_off, fails_with, info, reconnect, standby
-
-SCENARIOS.clear()  # those of the imported files
 
 
 def pair(env, primary_nodes, standby_nodes, primary_log_mib=8):

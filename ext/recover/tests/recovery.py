@@ -13,12 +13,11 @@ import shutil
 import sys
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import SCENARIOS, Skip, expect, main, run, scenario, until
+from harness import Skip, expect, main, run, scenario, until
 from installation import Site
 from ledger import Ledger, now_ms
 from restore import SMALL, backup_info, wait_point
 
-SCENARIOS.clear()  # the imported files have registered their own
 EPOLL = ("epoll",)
 
 

@@ -9,11 +9,10 @@ import time
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from clock import Clock
-from harness import SCENARIOS, Err, Skip, expect, main, run, scenario, until
+from harness import Err, Skip, expect, main, run, scenario, until
 from link_tools import WRITER, Link, Wire, do, entries, login, start, wait_equal
 from outages import http, http_address
 
-SCENARIOS.clear()  # those of outages.py
 STREAM_READER = "+role +multi +exec +xinfo +xread +xrange +xrevrange +scan +feed|info +feed|ack +feed|trim".split()  # as in edge-sites.md
 YEAR = 365 * 86400
 Site = collections.namedtuple("Site", "name state error db silent_ms lag_ms delay_ms pending gaps lost")

@@ -17,10 +17,9 @@ import time
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from feeds import random_write
-from harness import SCENARIOS, Err, ThreadGroup, expect, main, outcome, scenario, until
+from harness import Err, ThreadGroup, expect, main, outcome, scenario, until
 from link_tools import Link, Wire, do, entries, wait_equal
 
-SCENARIOS.clear()  # those of feeds.py
 ACCOUNTS = [f"bank:{i}" for i in range(20)]
 TOTAL = 100 * len(ACCOUNTS)
 PATIENCE_S = 120

@@ -10,13 +10,11 @@ import socket
 import sys
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import SCENARIOS, expect, free_ports, main, run, scenario
+from harness import expect, free_ports, main, run, scenario
 from migrate_link import SMALL_BACKLOG, expect_same, expect_stop, follow, frozen, one_node, wait_spooled, write_megabytes
 from migrate_verify import Gate, following, is_read_only, promote_with, tool
 from migration import Migration
 from sources import REDIS_7, Server, SourceCluster, contents
-
-SCENARIOS.clear()  # those of the imported files
 
 
 def filled(env, keys=100):

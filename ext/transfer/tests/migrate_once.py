@@ -9,13 +9,12 @@ import subprocess
 import sys
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import SCENARIOS, Conn, Skip, die_with_parent, expect, free_ports, main, scenario, until
+from harness import Conn, Skip, die_with_parent, expect, free_ports, main, scenario, until
 from migrate_link import LIBRARY, one_node
 from migrate_verify import LATER_MS, Gate, do_all, is_read_only, tool
 from migration import Migration
 from sources import REDIS_7, Server, contents, expect_equal, read_database
 
-SCENARIOS.clear()  # those of the imported files
 KEYS = f"SET string x PXAT {LATER_MS}; RPUSH list a b; SADD set a b; HSET hash a 1; ZADD zset 0.1 a"
 
 

@@ -6,14 +6,13 @@ Usage: migrate_order.py SYNOD
 import sys
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import SCENARIOS, Err, expect, main, run, scenario, until
+from harness import Err, expect, main, run, scenario, until
 from link_tools import Link
 from migrate_mirror import promote, small_cluster
 from migration import Migration
 from restore import backed_up_cluster, delete, restore, wait_point
 from sources import REDIS_8, VALKEY, Server, for_kinds
 
-SCENARIOS.clear()  # those of the imported files
 SHUFFLED = [i * 7919 % 1000 - 300 for i in range(510)]
 CREATE = [("HSET", "k:packed", "z", 1, "a", 2, "m", 3),
           ("HSET", "k:tree", "z", 1, *(word for i in SHUFFLED for word in (f"{i:064}", "v" * 64))),
