@@ -204,7 +204,8 @@ class Workload(ThreadGroup):
             for error in errors:
                 word = error.split(" ")[0]
                 self.errors[word] = self.errors.get(word, 0) + 1
-                if word not in self.retryable:
+                is_consequence = word == "EXECABORT" and error is not errors[0]  # The rejected command is judged itself.
+                if word not in self.retryable and not is_consequence:
                     self.faults.append(f"{step.__name__}: {error}")
 
     def _step(self, step, conn, commands):
@@ -574,13 +575,17 @@ class History:
         errors = [call for call in self._since(since) if call.host in hosts and call.outcome.isupper()]
         expect(not errors, "clients noticed the failover of another node:", errors[:3])
 
-    def check(self):
+    def check(self, spans):
+        """A node that has not joined rejects the commands after MULTI, and libraries report only the reply to EXEC."""
         self.process.stdin.close()
         verdict = self.process.stderr.read().strip()
         expect(self.process.wait() == 0, verdict)
         outcomes = collections.Counter(call.outcome for call in self.calls)
         print(f"# {verdict}\n# the application saw:", dict(outcomes))
-        expect(outcomes.keys() <= {"ok", "closed", "timeout", *FAULT_ERRORS}, "the libraries received unexpected errors")
+        unjoined = [(began, ended) for name, began, ended in spans if name == "missing volume"]
+        unexpected = [call for call in self.calls if call.outcome not in ("ok", "closed", "timeout", *FAULT_ERRORS)
+                      and not (call.outcome == "EXECABORT" and any(began < call.ended < ended for began, ended in unjoined))]
+        expect(not unexpected, "the libraries received unexpected errors:", unexpected[:3])
 
 
 def draw(path, title, calls, spans):
@@ -643,7 +648,7 @@ def soak_with_faults(env, nemesis):
             finally:
                 print(f"# {nemesis.minutes():.1f} minutes:", dict(sorted(nemesis.counts.items())))
                 draw(output + ".png", title, list(history.calls), nemesis.spans)
-        history.check()
+        history.check(nemesis.spans)
         mirror.catch_up()
     databases, stored = check_data(env, cluster, workload, mirror)
     check_encryption(cluster, target)
