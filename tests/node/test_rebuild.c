@@ -146,8 +146,8 @@ static bool crash_during_rebuild(uint32_t us)
 TEST(a_rebuild_resumes_after_a_crash_in_an_idle_group, VERIFY)
 {
     int reinstalled = 0;
-    /* The installation lasts only about a millisecond. */
-    for (uint32_t us = 100; us <= 512000; us += us < 25000 ? 500 : us / 2)
+    /* The comparison that follows the installation lasts only about 10 ms. */
+    for (uint32_t us = 100; us <= 512000; us += us < 100000 ? 2000 : us / 2)
         reinstalled += crash_during_rebuild(us);
     assert_true(reinstalled > 0);
 }

@@ -28,7 +28,9 @@ def seeded(env, backup=True, **layout):
     c.target = ["--backup-target", f"{env.dir}/backup"] if backup else []
     for n in c.nodes:
         n.extra = [*c.target, "--backup-point-interval-ms", "200", *(SMALL if c.cores == 1 else [])]
-    return c.up(seconds=60)
+    c.up(seconds=60)
+    until(60, "all nodes have the cluster map", lambda: all(n.status()["cluster"]["epoch"] for n in c.nodes))
+    return c
 
 
 def write(node, name, count=100):
