@@ -51,6 +51,7 @@ FULL_BACKUPS = 16
 ERASURES = 12
 RETRYABLE = ("TRYAGAIN", "UNKNOWN", "CLUSTERDOWN", "TXNABORT", "TXNLOST", "NOSNAPSHOT")
 FAULT_ERRORS = (*RETRYABLE, "OOM")
+SNAPSHOT_LOST = "JOBFAILED no node has the job's snapshot any more"  # G13 allows it once all replicas of a group have restarted.
 BAD_LOG_LINE = re.compile(r" ERROR (?!.*(No space left|disk is nearly full| unavailable))|damaged|corrupt|diverge|rolled back")
 RATE_WINDOW_S = 3
 TRANSFER = "redis.call('DECRBY', KEYS[1], ARGV[1]) return redis.call('INCRBY', KEYS[2], ARGV[1])"
@@ -174,8 +175,10 @@ STEPS_PER_SECOND = {overwrite: 10, sessions: 5, capped_collections: 8, transacti
 class Workload(ThreadGroup):
     """One paced thread for each kind of step, and one that counts acknowledged increments."""
 
-    def __init__(self, nodes, tokens_from, retryable=RETRYABLE):
-        """Increments have tokens from the monotonic time `tokens_from` on, because a token holds the erasure time back for a day."""
+    def __init__(self, nodes, tokens_from, retryable=RETRYABLE, accepted=()):
+        """Increments have tokens from the monotonic time `tokens_from` on, because a token holds the erasure time back for a day.
+        `accepted` has the beginnings of further errors that are no faults."""
+        self.accepted = accepted
         self.nodes, self.stopping, self.lock = nodes, threading.Event(), threading.Lock()
         self.tokens_from, self.retryable, self.readings = tokens_from, retryable, set()
         self.operations, self.latencies_ms, self.errors, self.faults = 0, [], {}, []
@@ -205,7 +208,7 @@ class Workload(ThreadGroup):
                 word = error.split(" ")[0]
                 self.errors[word] = self.errors.get(word, 0) + 1
                 is_consequence = word == "EXECABORT" and error is not errors[0]  # The rejected command is judged itself.
-                if word not in self.retryable and not is_consequence:
+                if word not in self.retryable and not is_consequence and not error.startswith(self.accepted):
                     self.faults.append(f"{step.__name__}: {error}")
 
     def _step(self, step, conn, commands):
@@ -641,7 +644,7 @@ def soak_with_faults(env, nemesis):
         Ballast.write(cluster.nodes[0], first)
     history = nemesis.clients = History(env, nemesis.hosts, output + ".html")
     history.await_writes()
-    workload = Workload(cluster.nodes, tokens_from=math.inf, retryable=FAULT_ERRORS)
+    workload = Workload(cluster.nodes, tokens_from=math.inf, retryable=FAULT_ERRORS, accepted=(SNAPSHOT_LOST,))
     with Mirror(cluster.nodes, workload.faults) as mirror:
         with workload:
             try:
