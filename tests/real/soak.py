@@ -51,7 +51,8 @@ FULL_BACKUPS = 16
 ERASURES = 12
 RETRYABLE = ("TRYAGAIN", "UNKNOWN", "CLUSTERDOWN", "TXNABORT", "TXNLOST", "NOSNAPSHOT")
 FAULT_ERRORS = (*RETRYABLE, "OOM")
-SNAPSHOT_LOST = "JOBFAILED no node has the job's snapshot any more"  # G13 allows it once all replicas of a group have restarted.
+# G13 allows the first once all replicas of a group have restarted. The second is a job's form of OOM.
+JOB_ERRORS = ("JOBFAILED no node has the job's snapshot any more", "JOBFAILED the disk of this node is nearly full")
 BAD_LOG_LINE = re.compile(r" ERROR (?!.*(No space left|disk is nearly full| unavailable))|damaged|corrupt|diverge|rolled back")
 RATE_WINDOW_S = 3
 TRANSFER = "redis.call('DECRBY', KEYS[1], ARGV[1]) return redis.call('INCRBY', KEYS[2], ARGV[1])"
@@ -644,7 +645,7 @@ def soak_with_faults(env, nemesis):
         Ballast.write(cluster.nodes[0], first)
     history = nemesis.clients = History(env, nemesis.hosts, output + ".html")
     history.await_writes()
-    workload = Workload(cluster.nodes, tokens_from=math.inf, retryable=FAULT_ERRORS, accepted=(SNAPSHOT_LOST,))
+    workload = Workload(cluster.nodes, tokens_from=math.inf, retryable=FAULT_ERRORS, accepted=JOB_ERRORS)
     with Mirror(cluster.nodes, workload.faults) as mirror:
         with workload:
             try:
