@@ -749,6 +749,42 @@ TEST(a_cross_group_transaction_that_is_too_large_for_a_feed_is_told_the_limit_th
     tear_down(&f);
 }
 
+static bool has_prepared_transaction(struct cluster *c, uint32_t node)
+{
+    const struct node *n = c->member[node].node;
+    for (uint32_t i = 0; i < n->group_count; i++)
+        for (const struct lock_owner *o = n->group[i]->locks.first; o; o = o->next)
+            if (o->state == LOCK_PREPARED) return true;
+    return false;
+}
+
+/* The participants decide by themselves, because the coordinator stops before its abort. */
+TEST(a_participant_that_has_refused_to_prepare_does_not_count_as_prepared)
+{
+    struct fixture f = {.last_id = "0"};
+    char line[128];
+    cluster_init(&f.c, 3, GROUPS, 3);
+    cluster_run(&f.c, 2000);
+    client_check(client_open(&f.c, 1), "SYNOD SET moves-max 0", "+OK\r\n");
+    cluster_resign(&f.c, 0);
+    cluster_run(&f.c, 300);
+    f.k = client_open(&f.c, 0);
+    run(&f, "FEED CREATE f MATCH other");
+    snprintf(line, sizeof line, LARGE_MULTI, f.c.member[0].node->replicas.effects_max / 2);
+    run(&f, line);
+    client_sendf(f.k, "EXEC");
+    while (!has_prepared_transaction(&f.c, 1) && !has_prepared_transaction(&f.c, 2)) {
+        assert_int_equal(f.k->got.size, 0);
+        assert_true(world_step(f.c.w));
+    }
+    world_block(f.c.w, 1, 0, true), world_block(f.c.w, 2, 0, true);
+    cluster_run(&f.c, 30); /* the large PREPARE arrives, but not its reply */
+    cluster_kill(&f.c, 0);
+    cluster_run(&f.c, 5000);
+    client_check(client_open(&f.c, 1), "EXISTS {a} {b}", ":0\r\n");
+    tear_down(&f);
+}
+
 TEST(a_cross_group_transaction_whose_events_do_not_fit_is_refused_and_the_feed_continues)
 {
     struct fixture f = {.last_id = "0"};

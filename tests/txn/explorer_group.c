@@ -461,7 +461,8 @@ static void evaluate(struct xrequest *a, const struct cmd_args *args)
         from.saw = w->group[a->group].pending;
     }
     if (a->kind < APPEND)
-        from.saw = (uint32_t)txn_evaluated(&table, command[a->kind], args, from.saw, 0);
+        from.saw =
+            (uint32_t)txn_evaluated(&table, command[a->kind], args, view_wrote(&view), from.saw, 0);
     a->place = (uint8_t)from.saw;
     a->stage = from.saw && !MUTANT(reply_before_chosen) ? HELD : REPLIED;
 }

@@ -522,13 +522,15 @@ static uint64_t end_command(struct evaluation *run, size_t reply_at, uint64_t se
 {
     struct group *g = run->group;
     const struct command *cmd = run->command;
+    bool wrote = view_wrote(&g->node->view);
     if (g->node->config.callbacks.on_evaluation) report_command(run, reply_at, seed);
     if (run->marks && shard_mark(g->shard)) position = g->shard->next;
     position = position_in_pipeline(run, position);
     notify_watchers(run, position, watchers);
     if (g->node->view.lifetime.kept_expired) /* succeeds because of check_log_time */
         (void)replica_log_time(g, cmd, run->args, &g->node->view, &position);
-    if (txn_is_group_command(cmd)) position = txn_after_evaluate(g, cmd, run->args, position);
+    if (txn_is_group_command(cmd))
+        position = txn_after_evaluate(g, cmd, run->args, wrote, position);
     return cmd->flags & CMD_INTERNAL ? end_internal_command(run, reply_at, position) : position;
 }
 

@@ -499,7 +499,7 @@ bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_ar
  * command, such as a prepare or a commit. Takes the log position of the latest write that the
  * command read, and returns the position that must be chosen before its reply is sent. */
 uint64_t txn_after_evaluate(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                            uint64_t read_position);
+                            bool wrote, uint64_t read_position);
 /* On a newly elected leader, restores from disk the key locks of two-phase commit transactions that
  * are prepared or decided but not yet finished. Returns false if the storage engine cannot be
  * read. */

@@ -263,13 +263,13 @@ static void count_load(struct group *g, const struct cmd_args *a)
 }
 
 uint64_t txn_after_evaluate(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                            uint64_t read_position)
+                            bool wrote, uint64_t read_position)
 {
     struct txn_id id;
     if (cmd->kind == CMD_IS_LOCK) count_load(g, a);
     replica_apply_uses(g->node, txn_uses(cmd, a));
     expose_writes(g, cmd, a, read_position);
-    uint64_t position = txn_evaluated(&g->locks, cmd, a, read_position, g->node->now);
+    uint64_t position = txn_evaluated(&g->locks, cmd, a, wrote, read_position, g->node->now);
     /* Pending writes may have no timestamp yet, and the restore point of a flush must cover them.
      */
     if (cmd->kind == CMD_IS_LOCK && lock_args_decode(a).page.cleared_dbs &&

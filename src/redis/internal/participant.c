@@ -830,7 +830,7 @@ static void abort_revivers(struct lock_table *l, const struct lock_owner *scanne
 
 /* Changes the owner's state as the command requires. May free the owner. */
 static void update_owner(struct lock_table *l, struct lock_owner *o, const struct command *c,
-                         const struct cmd_args *a, uint64_t now)
+                         const struct cmd_args *a, bool wrote, uint64_t now)
 {
     struct txn_record r;
     struct buf record = {0};
@@ -845,8 +845,8 @@ static void update_owner(struct lock_table *l, struct lock_owner *o, const struc
     } else if (c->fn == txn_validate) {
         if (open_owner(l, o->id, number_of(a->v[3]))) locks_mark_committing(o, now);
     } else if (c->fn == txn_prepare) {
-        if (o->state == LOCK_OPEN && o->token == number_of(a->v[3]) &&
-            prepared_record_get(a->v[4], &r))
+        /* A PREPARE that was answered with an error has written no record, and is no vote. */
+        if (wrote && open_owner(l, o->id, number_of(a->v[3])))
             locks_advance(l, o, LOCK_PREPARED, a->v[4], now);
     } else if (c->fn == txn_decide) {
         if (o->state != LOCK_PREPARED) return;
@@ -873,7 +873,7 @@ static uint64_t reply_position(struct lock_owner *o, const struct command *c, ui
 }
 
 uint64_t txn_evaluated(struct lock_table *l, const struct command *c, const struct cmd_args *a,
-                       uint64_t read_position, uint64_t now)
+                       bool wrote, uint64_t read_position, uint64_t now)
 {
     struct txn_id id;
     if (c->fn == txn_forget) drop_decided(l, a);
@@ -882,7 +882,7 @@ uint64_t txn_evaluated(struct lock_table *l, const struct command *c, const stru
     ASSERT((o->state == LOCK_OPEN) == !o->record.size);
     ASSERT(o->state != LOCK_DECIDED || (!o->locks && !o->dbs.used));
     uint64_t position = reply_position(o, c, read_position);
-    update_owner(l, o, c, a, now);
+    update_owner(l, o, c, a, wrote, now);
     return position;
 }
 

@@ -199,14 +199,15 @@ struct bytes txn_processed_effects(const struct lock_table *l, const struct comm
                                    const struct cmd_args *a);
 /* Updates the leader's lock table after it has run a command that is addressed to its group
  * (txn_is_group_command). Call this when the command's result is final unless this node stops being
- * the leader. `read_position` is the log position of the latest write that the command read.
+ * the leader. `wrote` is true if the command had effects. `read_position` is the log position of
+ * the latest write that the command read.
  *
  * Returns the position that must be chosen before the reply may be sent. For SYNOD LOCK the result
  * is 0, so the reply is sent at once, and the position is remembered with the locks. This is safe
  * because the later validation (HOLDS or RELEASE) waits for that position, and because the
  * transaction's own writes get a later one. */
 uint64_t txn_evaluated(struct lock_table *l, const struct command *c, const struct cmd_args *a,
-                       uint64_t read_position, uint64_t now);
+                       bool wrote, uint64_t read_position, uint64_t now);
 /* If a SYNOD LOCK requests a page with PAGE_UNLOCKS, returns its
  * transaction. Returns NULL for any other LOCK, and if the transaction was aborted here. */
 struct lock_owner *txn_search_owner(const struct lock_table *l, const struct lock_args *lock);
