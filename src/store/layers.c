@@ -763,7 +763,6 @@ struct layers_rows {
 struct layers_rows *layers_rows_new(struct layers *s)
 {
     struct layers_rows *r = mem_zalloc(sizeof *r);
-    ASSERT(!layers_has_wipe(s));
     r->pin = layers_pin_new(s);
     range_set_deinit(&r->pin->holes);
     find_trash(s, &r->trash);

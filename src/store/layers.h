@@ -269,8 +269,8 @@ bool layers_fill(struct layers *s, struct engine_range range, struct engine_sour
 /* Returns true if the engine lacks the result of a call of layers_fill. */
 bool layers_has_unflushed_fill(const struct layers *s);
 
-/* The rows of the applied state without garbage, but with whatever the holes contain. Create and
- * free it on the event loop, while the layers have no wipe (layers_has_wipe). It may outlive the
+/* The rows of the applied state, with whatever the holes contain. They include garbage only if the
+ * layers have a wipe (layers_has_wipe). Create and free it on the event loop. It may outlive the
  * layers, but not the storage engine. */
 struct layers_rows;
 struct layers_rows *layers_rows_new(struct layers *s);

@@ -169,6 +169,22 @@ TEST(a_repair_ends_in_an_idle_group_whose_last_entry_was_chosen_just_before_the_
     cluster_deinit(&c);
 }
 
+/* The flush of a clear reads rows, so it fails on every replica until one of them is repaired. */
+TEST(damage_on_all_replicas_is_repaired_while_a_clear_cannot_be_flushed)
+{
+    struct cluster c;
+    start(&c, 3);
+    corrupt(&c, 0, 1000, 2000), corrupt(&c, 1, 5000, 6000), corrupt(&c, 2, 9000, 10000);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "FLUSHDB", "+OK\r\n");
+    write_keys(&c, 0);
+    for (uint32_t i = 0; i < 3; i++) scrub(&c, i);
+    for (uint32_t i = 0; i < 3; i++) AWAIT(&c, is_healthy_voter(&c, i) && c.member[i].repairs);
+    assert_true(has_same_rows(&c, 0, 1) && has_same_rows(&c, 0, 2));
+    assert_int_equal(count_unreadable(&c, 0), 0);
+    cluster_deinit(&c);
+}
+
 TEST(a_new_replica_is_put_together_from_two_damaged_ones)
 {
     struct cluster c;

@@ -131,8 +131,11 @@ static bool can_answer(struct group *g, const struct diff_message *m)
         return false;
     /* A suspect replica has the best data if no other one could lead. */
     if (g->rebuild.suspect >= REPLICA_SUSPECT && !g->rebuild.no_successor) return false;
-    if (layers_has_wipe(s->layers)) repair_flush(g);
-    return !layers_has_wipe(s->layers) && g->node->replicas.repair_answers < ANSWERS_MAX;
+    /* A check sends no rows. It must not wait for the flush, which this replica's own damage may
+     * keep failing until the requester is repaired. */
+    bool needs_flush = m->request.runs.size && layers_has_wipe(s->layers);
+    if (needs_flush) repair_flush(g);
+    return !needs_flush && g->node->replicas.repair_answers < ANSWERS_MAX;
 }
 
 void repair_source_answer(struct node *n, uint16_t to, struct group *g,
