@@ -3,6 +3,7 @@
  *
  * Also checks throughout a run that the balancer does not undo an operator's request. */
 #include "node/cluster/cluster.h"
+#include "node/features/backup/internal.h"
 #include "sim/lanes.h"
 #include "sim/members.h"
 
@@ -145,6 +146,15 @@ static bool must_stay(const struct sim *s, const struct node *map, const struct 
     return true;
 }
 
+/* A leader of group 0 that lacks the backup's master key hands over, even during a hold. */
+static bool blocks_backup(const struct sim *s, const struct ring_group *g)
+{
+    for (const struct member *m = s->member; m < s->member + s->nodes && !g->id; m++)
+        if (m->state == MEMBER_UP && m->id == g->leader && m->node->config.backup_store)
+            return !backup_has_key(m->node, m->node->ring.custody.key, NULL);
+    return false;
+}
+
 /* `before` and `after` differ by one change of the map. */
 static void check_change(struct sim *s, const struct node *map, const struct ring_group *before,
                          const struct ring_group *after)
@@ -155,7 +165,7 @@ static void check_change(struct sim *s, const struct node *map, const struct rin
     SIM_COUNT(s, held_group_changes);
     if (after->state != RING_GROUP_SERVING || after->merging || after->merge_id) return;
     if (after->leader != before->leader && !after->hold.leader_until_ms &&
-        must_stay(s, map, before, before->leader, true))
+        must_stay(s, map, before, before->leader, true) && !blocks_backup(s, before))
         sim_fail(s, SIM_LIVENESS, "group %u: the balancer replaced the held leader, node id %u",
                  before->id, before->leader);
     if (before->target_count || after->target_count != before->config.count ||
