@@ -40,6 +40,22 @@ static struct clock compared(int64_t own_ms, const int64_t *peer_ms, uint32_t co
     return c;
 }
 
+TEST(a_node_adopts_the_confirmed_time_from_a_precise_measurement_unless_that_is_old)
+{
+    for (int64_t now_ms = 1000; now_ms <= 60000; now_ms += 59000) {
+        struct clock c;
+        struct peer_clock precise = {0}, slow = {0}, unknown = {0};
+        const struct peer_clock *all[] = {&precise, &slow, &unknown, &unknown, &unknown, &unknown};
+        clock_init(&c, 0, -HOUR_MS, 0);
+        clock_measure(&c, &precise, (struct clock_reading){500, .confirmed = true}, 500, 500);
+        clock_measure(&c, &slow, (struct clock_reading){now_ms, .confirmed = true}, now_ms - 600,
+                      now_ms);
+        clock_compare(&c, all, 6, now_ms);
+        assert_int_equal(clock_read(&c, now_ms, now_ms - HOUR_MS) - now_ms,
+                         now_ms > 1000 ? 300 : 0);
+    }
+}
+
 TEST(a_node_uses_the_median_of_the_known_clocks_and_knows_whether_others_could_move_it)
 {
     static const struct {

@@ -10,6 +10,7 @@
 /* A range stops widening at this age. The clock of a node that is down for long thus keeps its
  * vote, which is better than letting a wrong clock among the others go uncorrected. */
 #define WIDENING_AGE_MS_MAX   5000
+#define AGE_PER_DOUBT         8 /* this much age weighs as much as 1 ms of a range */
 #define PLAUSIBLE_DOWNTIME_MS (INT64_C(365) * 86400000)
 
 void clock_init(struct clock *c, int64_t boot_ms, int64_t wall_ms, uint32_t drift_ppm)
@@ -196,18 +197,24 @@ static bool is_certain(const struct bounds *known, uint32_t nodes)
     return unknown <= at && known->low_ms[at] <= known->high_ms[at - unknown] + AGREEMENT_MS;
 }
 
+/* A measurement is worse if its round trip was slow, as the first one often is, or if it is old. */
+static int64_t doubt_ms(const struct peer_clock *p)
+{
+    return p->range.high_ms - p->range.low_ms - p->range.at_ms / AGE_PER_DOUBT;
+}
+
 /* A node that reaches only a part of the majority cannot compute the median itself. */
 static void adopt_confirmed(struct clock *c, const struct peer_clock *const *peers, uint32_t count)
 {
-    const struct peer_clock *newest = NULL;
+    const struct peer_clock *best = NULL;
     for (uint32_t i = 0; i < count; i++)
-        if (peers[i]->latest.confirmed && (!newest || peers[i]->range.at_ms > newest->range.at_ms))
-            newest = peers[i];
-    if (!newest) return;
+        if (peers[i]->latest.confirmed && (!best || doubt_ms(peers[i]) < doubt_ms(best)))
+            best = peers[i];
+    if (!best) return;
     c->trust = CLOCK_ADOPTED;
-    c->allowed = newest->range;
-    c->allowed.low_ms -= newest->latest.correction_ms;
-    c->allowed.high_ms -= newest->latest.correction_ms;
+    c->allowed = best->range;
+    c->allowed.low_ms -= best->latest.correction_ms;
+    c->allowed.high_ms -= best->latest.correction_ms;
     c->likely = center_of(c->allowed);
 }
 
