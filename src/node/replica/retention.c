@@ -173,7 +173,10 @@ static uint64_t copy_bytes(const struct group *g)
  *
  * Entries within the WAL's quota are, unless an erasure leaves the member out. Beyond it, they are
  * kept until the member's node is dead or a snapshot would be cheaper. A reachable member whose
- * entries are already gone will get a snapshot, and then needs the entries after it. */
+ * entries are already gone will get a snapshot, and then needs the entries after it.
+ *
+ * A damaged replica keeps them in any case. The member may have the last copy of its unreadable
+ * keys, and a snapshot would make that copy useless. */
 static uint64_t wanted_by(struct group *g, const struct group_peer *gp)
 {
     struct node *n = g->node;
@@ -184,7 +187,7 @@ static uint64_t wanted_by(struct group *g, const struct group_peer *gp)
     if (n->ring.erasure.phase == ERASURE_LOGS && group_member_is_gone(g, gp->node))
         return UINT64_MAX;
     struct wal_backlog backlog = wal_backlog(n->wal, g->id, has + 1);
-    if (!backlog.retained_bytes) return has + 1;
+    if (!backlog.retained_bytes || g->rebuild.suspect == REPLICA_DAMAGED) return has + 1;
     if (group_member_is_gone(g, gp->node)) return UINT64_MAX;
     bool is_cheaper = backlog.bytes <= copy_bytes(g);
     return is_cheaper ? has + 1 : UINT64_MAX;
