@@ -23,6 +23,7 @@
 #define STEP_BYTES       (256u << 10)
 /* A command of this size is a step of its own, because small nodes limit MULTI to 4 MiB. */
 #define ALONE_BYTES      (2u << 20)
+#define UNCHECKED_BYTES  4096
 #define KEYS_MAX         16384
 #define BYTES_MAX        (128u << 20)
 #define STAGING_TTL_MS   "600000" /* Renewed by each step, and far longer than STUCK_MS. */
@@ -376,7 +377,9 @@ static void key_begin(struct importer *i, const struct rdb_command *c)
     i->current_key = k;
     i->keys++;
     if (c->kind >= RDB_KIND_FUNCTION || i->absent) return;
-    if (!i->replace) step_add_simple(i, k, STEP_CHECK, BYTES("EXISTS"), c->key);
+    /* SET has NX, so a check of a short string would cost more than it can save. */
+    bool is_short = is_one_set(k) && !i->dry_run && c->arg[2].size <= UNCHECKED_BYTES;
+    if (!i->replace && !is_short) step_add_simple(i, k, STEP_CHECK, BYTES("EXISTS"), c->key);
     if (is_one_set(k) || i->dry_run) return;
     if (i->follow_run)
         PUT(i, BYTES("DEL"), c->key);
