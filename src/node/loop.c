@@ -17,6 +17,7 @@
 #include "node/replica/leader_hooks.h"
 #include "node/replica/disk_space.h"
 #include "node/replica/receipts.h"
+#include "node/replica/thrifty.h"
 #include "node/router/in_doubt.h"
 #include "node/frontend/relayed_reads.h"
 
@@ -214,6 +215,7 @@ uint64_t loop_iterate(void *ctx, uint64_t began_at)
     relayed_reads_end_iteration(n);
     groups_end_iteration(n);
     if (n->lifecycle.dead) return UINT64_MAX;
+    uint64_t thrifty_at = thrifty_end_iteration(n);
     wal_end_iteration(n->wal);
     disk_space_update(n);
     groups_resume_fetches(n);
@@ -233,6 +235,7 @@ uint64_t loop_iterate(void *ctx, uint64_t began_at)
     if (!n->transport.state_at) node_schedule_tick(n, 0);
     uint64_t deadline = timer_heap_next(&n->timers), wal_at = wal_deadline(n->wal);
     if (wal_at < deadline) deadline = wal_at;
+    if (thrifty_at < deadline) deadline = thrifty_at;
     if (pools_at < deadline) deadline = pools_at;
     if (rounds_at < deadline) deadline = rounds_at;
     if (cache_at < deadline) deadline = cache_at;

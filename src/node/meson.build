@@ -52,6 +52,7 @@ node_sources = files(
   'replica/snapshot_freeze.c',
   'replica/snapshot_pin.c',
   'replica/term.c',
+  'replica/thrifty.c',
   'replica/trace.c',
   'replica/txn_follower.c',
   'replica/txn_locks.c',

@@ -25,6 +25,7 @@
 #include "job/fork_server.h"
 #include "ring/slot.h"
 #include "node/replica/receipts.h"
+#include "node/replica/thrifty.h"
 #include "node/router/in_doubt.h"
 #include "node/core/traffic.h"
 #include "node/frontend/relayed_reads.h"
@@ -345,6 +346,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     snprintf(n->advertised.zone, sizeof n->advertised.zone, "%s", config->zone ? config->zone : "");
     init_lists(n);
     receipts_init(n);
+    thrifty_init(n);
     txn_pools_init(n);
     n->loop.tick_timer.fire = node_on_timer;
     n->router.deadline_timer.fire = request_check_deadlines;
@@ -444,6 +446,7 @@ static void free_groups(struct node *n)
         group_free(n->group[i]);
     }
     receipts_free(n);
+    thrifty_free(n);
 }
 
 /* Disconnects all clients, and frees the commands and transactions that are in progress. */

@@ -411,7 +411,8 @@ void wal_end_iteration(struct wal *l)
 
 uint64_t wal_deadline(const struct wal *l)
 {
-    uint64_t at = idle_marker_at(l);
+    uint64_t at = idle_marker_at(l), now = l->in_flight_count ? io_now(l->io) : 0;
+    if (wal_is_batching(l, now)) at = u64_min(at, now + WAL_BATCHING_NS - wal_write_age(l, now));
     if (l->erase_retry_at && l->erase_retry_at < at) at = l->erase_retry_at;
     if (l->retained.retry_at && l->retained.retry_at < at) at = l->retained.retry_at;
     return l->create_failed && l->retry_at < at ? l->retry_at : at;

@@ -97,6 +97,7 @@ unit_files = [
   'test_stays_expired.c',
   'test_stop_check.c',
   'test_subscribe.c',
+  'test_thrifty.c',
   'test_topics.c',
   'test_trace.c',
   'test_tracking.c',

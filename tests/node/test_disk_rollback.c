@@ -292,6 +292,7 @@ TEST(a_single_survivor_serves_after_unsafe_recovery)
     struct cluster c;
     cluster_init_small(&c, 3, 4, 3);
     write_some(&c, 0, "a");
+    cluster_run(&c, 30); /* the survivor may be the replica that gets entries last */
     for (uint32_t i = 0; i < 3; i++) cluster_kill(&c, i);
     recover_second_node(&c);
     cluster_start(&c, 1);

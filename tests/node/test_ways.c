@@ -493,7 +493,7 @@ static bool observe(struct rig *r, const struct sample *s, const struct setup *w
         (void)call(r, r->admin, "SELECT 5");
         (void)call(r, r->admin, "INCR " PAD_1);
         (void)call(r, r->admin, "SELECT 6");
-        cluster_run(&r->cluster, 2);
+        cluster_run(&r->cluster, traits & READONLY ? 25 : 2); /* its messages are lazy */
     }
     for (int i = 0; i < COUNTERS_COUNT; i++) before[i] = counter(r, i);
 

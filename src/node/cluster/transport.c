@@ -772,6 +772,7 @@ static void out_down(struct peer *p)
     p->node->transport.visit_at = 0;
     p->map_is_fetched = false;
     buf_clear(&p->commands);
+    buf_clear(&p->acks);
     buf_clear(&p->out_frames);
     p->lazy_bytes = 0;
     p->out_clock_ms = 0;
@@ -1187,7 +1188,8 @@ static void peer_dealloc(struct peer *p)
     list_remove(&p->with_output);
     leader_receipts_trim(p, UINT64_MAX);
     map_deinit(&p->watch.leads);
-    struct buf *of[] = {&p->commands, &p->replies, &p->out_frames, &p->in_frames, &p->options};
+    struct buf *of[] = {&p->commands,   &p->replies,   &p->acks,
+                        &p->out_frames, &p->in_frames, &p->options};
     for (size_t i = 0; i < COUNT_OF(of); i++) buf_deinit(of[i]);
     chunker_reset(&p->out_chunker);
     chunker_reset(&p->in_chunker);

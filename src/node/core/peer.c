@@ -69,6 +69,21 @@ void peer_send(struct node *n, uint16_t to, struct bytes frame)
     if (out) buf_append_bytes(out, frame);
 }
 
+void peer_send_ack(struct node *n, uint16_t to, struct bytes frame)
+{
+    if (peer_out(n, to)) buf_append_bytes(&node_peer(n, to)->acks, frame);
+}
+
+/* TCP acknowledges the peer's ACCEPT in a packet of its own, unless data goes the other way on the
+ * same connection. A packet that is sent anyway is cheaper still. */
+static void acks_end(struct peer *p)
+{
+    bool has_packet = p->out_frames.size > p->lazy_bytes && !p->in_frames.size;
+    bool uses_in = !has_packet && p->in && !p->in_hello_pending && !io_conn_backlog(p->in);
+    buf_append_bytes(uses_in ? &p->in_frames : &p->out_frames, buf_bytes(&p->acks));
+    buf_clear(&p->acks);
+}
+
 static void frames_dispatch(struct io_conn *c, struct chunker *b, struct buf *frames)
 {
     for (size_t at = 0, size; at < frames->size; at += size) {
@@ -119,17 +134,6 @@ static void out_send(struct peer *p)
     clock_send(p->node, p->out, &p->out_clock_ms);
     frames_send(p->node, p->out, &p->out_chunker, &p->out_frames);
     p->lazy_bytes = 0;
-}
-
-void peer_put_paxos_lazy(struct node *n, uint16_t to, uint32_t group, const struct paxos_message *m)
-{
-    struct buf *out = peer_out(n, to);
-    if (!out) return;
-    struct peer *p = node_peer(n, to);
-    bool alone = p->lazy_bytes == out->size;
-    if (!out->size) p->lazy_deadline = node_round_to_tick(n, 0);
-    wire_put_paxos(out, group, m, shared_buf_bytes, true);
-    if (alone) p->lazy_bytes = out->size;
 }
 
 /* A follower that has stopped reading must not use up its leader's memory. It catches up from the
@@ -188,6 +192,23 @@ void peer_put_paxos_attached(struct node *n, uint16_t to, uint32_t group,
         chunker_send(&p->out_chunker, wire_frame_order(buf_bytes(&head)), &head, values,
                      m->entry_count);
     }
+}
+
+void peer_put_paxos_lazy(struct node *n, uint16_t to, uint32_t group, const struct paxos_message *m,
+                         struct shared_buf *const *frames, uint32_t count)
+{
+    struct buf *out = peer_out(n, to);
+    if (!out) return;
+    struct peer *p = node_peer(n, to);
+    bool is_alone = p->lazy_bytes == out->size;
+    if (!out->size) p->lazy_deadline = node_round_to_tick(n, 0);
+    peer_put_paxos_attached(n, to, group, m, frames, count);
+    if (is_alone && out->size <= WIRE_CHUNK_BYTES) p->lazy_bytes = out->size;
+}
+
+void peers_end_laziness(struct node *n)
+{
+    LIST_FOR_EACH (struct peer, p, &n->transport.with_output, with_output) p->lazy_bytes = 0;
 }
 
 bool peer_sending(const struct node *n, uint16_t to, uint32_t group)
@@ -330,8 +351,8 @@ void peer_need_heartbeats(struct peer *p)
 
 static bool has_output(const struct peer *p)
 {
-    return p->commands.size || p->replies.size || p->out_frames.size || p->in_frames.size ||
-           p->out_chunker.queued_bytes || p->in_chunker.queued_bytes;
+    return p->commands.size || p->replies.size || p->acks.size || p->out_frames.size ||
+           p->in_frames.size || p->out_chunker.queued_bytes || p->in_chunker.queued_bytes;
 }
 
 void peers_flush(struct node *n)
@@ -340,6 +361,7 @@ void peers_flush(struct node *n)
         if (!list_empty(&p->forwarded)) peer_need_heartbeats(p);
         batch_end(WIRE_COMMAND, &p->commands, &p->out_frames);
         batch_end(WIRE_REPLY, &p->replies, &p->in_frames);
+        if (p->acks.size) acks_end(p);
         if (p->out_ready) {
             if (p->out_frames.size > p->lazy_bytes ||
                 (p->lazy_bytes && node_due(n, p->lazy_deadline)))

@@ -135,6 +135,7 @@ struct peer {
     size_t credit_bytes;     /* reply credit granted to it for large replies (flow_control.c) */
     struct buf commands;     /* encoded commands for the next COMMAND frame on `out` */
     struct buf replies;      /* encoded replies for the next REPLY frame on `in` */
+    struct buf acks;         /* frames for either connection (peer_send_ack) */
     struct buf out_frames, in_frames; /* frames to send at the end of this loop iteration */
     /* The size of the send buffer for this peer while it contains only low-priority messages, which
      * need not be sent at once. */
@@ -159,6 +160,8 @@ bool peer_may_connect_soon(const struct peer *p);
 /* Copies a complete message frame into the send buffer for node `to`. Drops it if that node is
  * disconnected or too much data is already queued for it. */
 void peer_send(struct node *n, uint16_t to, struct bytes frame);
+/* The same for a small frame that answers one of the peer's, and may be reordered. */
+void peer_send_ack(struct node *n, uint16_t to, struct bytes frame);
 /* Queues a Paxos message for node `to`. Large entry values are referenced instead of copied. The
  * message is dropped if the peer is disconnected or its backlog is too long. */
 void peer_put_paxos(struct node *n, uint16_t to, uint32_t group, const struct paxos_message *m);
@@ -167,10 +170,13 @@ void peer_put_paxos(struct node *n, uint16_t to, uint32_t group, const struct pa
 void peer_put_paxos_attached(struct node *n, uint16_t to, uint32_t group,
                              const struct paxos_message *m, struct shared_buf *const *frames,
                              uint32_t count);
-/* Queues a small consensus (Paxos) message that is not urgent for node `to`. It is sent with the
- * next other message, or within 10 ms, which saves a system call here and a wake-up on the peer. */
-void peer_put_paxos_lazy(struct node *n, uint16_t to, uint32_t group,
-                         const struct paxos_message *m);
+/* Like peer_put_paxos_attached, for a message that is not urgent. Unless it is large, it is sent
+ * with the next other message, or within a tick. That saves a system call here and a wake-up on the
+ * peer. */
+void peer_put_paxos_lazy(struct node *n, uint16_t to, uint32_t group, const struct paxos_message *m,
+                         struct shared_buf *const *frames, uint32_t count);
+/* Makes all such messages urgent. */
+void peers_end_laziness(struct node *n);
 /* Returns true if a large message for this replication group's replica on node `to` is still
  * waiting to be sent. */
 bool peer_sending(const struct node *n, uint16_t to, uint32_t group);

@@ -12,12 +12,15 @@
 #include "node/replica/catch_up.h"
 #include "node/replica/disk_space.h"
 #include "node/replica/receipts.h"
+#include "node/replica/thrifty.h"
 
 #include <errno.h>
 #include <stdio.h>
 
 #define ENTRIES_MAX 1024
 #define FETCH_PAUSE (500 * MS)
+/* Longer than THRIFTY_HEDGE_NS, so that the next entry avoids a follower that was slow. */
+#define GROUP_COMMIT_WAIT_MAX (5 * MS)
 
 /* A replica may have promised the ballot of a replica that no longer exists, while that replica's
  * node keeps sending heartbeats. Nothing would then invalidate the ballot (docs/internals/paxos.md,
@@ -48,7 +51,8 @@ void group_release_dead_ballot(struct group *g)
 
 /* ---- messages ---- */
 
-static void deferred_push(struct group *g, uint64_t after_lsn, uint16_t node, struct bytes frame)
+static void deferred_push(struct group *g, const struct paxos_effect *fx, uint16_t node,
+                          struct bytes frame)
 {
     if (g->deferred.count == g->deferred.capacity) {
         uint32_t capacity = g->deferred.capacity ? 2 * g->deferred.capacity : 16;
@@ -62,7 +66,8 @@ static void deferred_push(struct group *g, uint64_t after_lsn, uint16_t node, st
     }
     struct deferred_message *s =
         &g->deferred.item[(g->deferred.head + g->deferred.count++) % g->deferred.capacity];
-    *s = (struct deferred_message){.after_lsn = after_lsn, .node = node};
+    *s = (struct deferred_message){
+        .after_lsn = fx->after_lsn, .node = node, .is_ack = fx->message->type == PAXOS_ACCEPTED};
     buf_append_bytes(&s->frame, frame);
 }
 
@@ -72,7 +77,7 @@ static void deferred_send(struct group *g)
 {
     while (g->deferred.count && g->deferred.item[g->deferred.head].after_lsn <= g->wal.lsn_synced) {
         struct deferred_message *s = &g->deferred.item[g->deferred.head];
-        peer_send(g->node, s->node, buf_bytes(&s->frame));
+        (s->is_ack ? peer_send_ack : peer_send)(g->node, s->node, buf_bytes(&s->frame));
         buf_deinit(&s->frame);
         g->deferred.head = (g->deferred.head + 1) % g->deferred.capacity;
         g->deferred.count--;
@@ -93,13 +98,6 @@ bool group_fits_frame(struct group *g, const struct paxos_message *m)
     return false;
 }
 
-/* A follower may learn late that an entry is chosen, except for the cluster map and while a
- * database snapshot exists. */
-static bool may_send_lazily(const struct group *g, const struct paxos_message *m)
-{
-    return m->type == PAXOS_COMMIT && g->id != 0 && list_empty(&g->pins);
-}
-
 static void fx_send(struct group *g, const struct paxos_effect *fx)
 {
     uint16_t node = group_node_of(g, fx->message->to);
@@ -110,17 +108,15 @@ static void fx_send(struct group *g, const struct paxos_effect *fx)
     struct shared_buf *attached[PAXOS_ENTRIES_MAX];
     uint32_t count = attachments_of_message(g, fx->message, attached);
     if (fx->after_lsn <= g->wal.lsn_synced) {
-        if (may_send_lazily(g, fx->message))
-            peer_put_paxos_lazy(g->node, node, g->id, fx->message);
-        else
-            peer_put_paxos_attached(g->node, node, g->id, fx->message, attached, count);
+        (thrifty_may_delay(g, fx->message, node) ? peer_put_paxos_lazy : peer_put_paxos_attached)(
+            g->node, node, g->id, fx->message, attached, count);
         return;
     }
     struct buf *frame = &g->node->scratch2;
     buf_clear(frame);
     for (uint32_t i = 0; i < count; i++) buf_append_bytes(frame, shared_buf_bytes(attached[i]));
     wire_put_paxos(frame, g->id, fx->message, shared_buf_bytes, true);
-    deferred_push(g, fx->after_lsn, node, buf_bytes(frame));
+    deferred_push(g, fx, node, buf_bytes(frame));
 }
 
 void group_fetch(struct group *g, uint16_t replica)
@@ -431,14 +427,19 @@ bool group_propose_mark(struct group *g)
     return true;
 }
 
-/* A distant quorum would let small entries fill the window early in a round trip, and later writes
+/* Within a data centre, a small entry waits for the one in flight, because fewer entries need fewer
+ * syncs on all replicas (group commit).
+ *
+ * A distant quorum would let small entries fill the window early in a round trip, and later writes
  * would wait for the rest of it. The window's second half is therefore spread over a round trip. */
 static bool must_space_entries(struct group *g)
 {
     enum { HALF = PAXOS_INFLIGHT_MAX / 2 };
-    if (paxos_next_position(g->px) - paxos_chosen(g->px) <= HALF) return false;
-    uint64_t interval = paxos_quorum_rtt(g->px, g->node->now) / HALF;
-    return !group_due(g, g->leadership.proposed_at + interval);
+    uint64_t in_flight = paxos_next_position(g->px) - paxos_chosen(g->px) - 1;
+    if (!in_flight) return false;
+    uint64_t rtt = paxos_quorum_rtt(g->px, g->node->now);
+    if (rtt ? in_flight < HALF : g->shard->batch_pins) return false;
+    return !group_due(g, g->leadership.proposed_at + (rtt ? rtt / HALF : GROUP_COMMIT_WAIT_MAX));
 }
 
 static void propose(struct group *g)
@@ -520,6 +521,7 @@ void group_end_iteration(struct group *g)
         uint16_t to = g->leadership.successor;
         bool was_transferring = paxos_transferring(g->px);
         g->leadership.successor = 0;
+        thrifty_hurry(g);
         group_step(g, &(struct paxos_event){.type = PAXOS_EV_TRANSFER, .to = to});
         if (!was_transferring && paxos_transferring(g->px))
             group_log(g->node, g->id, GROUP_EVENT_HANDOVER,

@@ -83,6 +83,7 @@ struct past_term {
 struct deferred_message { /* a message that must wait until a WAL write is durable */
     uint64_t after_lsn;
     uint16_t node;
+    bool is_ack;
     struct buf frame;
 };
 

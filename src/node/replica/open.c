@@ -1,6 +1,7 @@
 /* Opens and closes a replica: its Paxos state machine, its shard, WAL replay at startup, and the
  * switch to an installed snapshot. */
 #include "node/replica/replica.h"
+#include "node/replica/thrifty.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/replica/receipts.h"
@@ -14,6 +15,7 @@ static void map_row_applied(void *ctx, struct shard *s, struct bytes suffix, str
 {
     struct group *g = ctx;
     (void)s;
+    thrifty_hurry(g);
     if (!deleted) g->node->hooks.replica->map_row(g, suffix, value);
 }
 

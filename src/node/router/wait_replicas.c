@@ -2,6 +2,7 @@
 #include "node/router/request.h"
 #include "node/core/rtt.h"
 #include "base/mem.h"
+#include "node/replica/thrifty.h"
 
 #include <stdio.h>
 
@@ -31,6 +32,7 @@ enum attempt wait_evaluate(struct request *r, struct group *g, bool last)
             g->config.member[i].role != PAXOS_WITNESS &&
             paxos_match(g->px, g->config.member[i].replica) >= r->wait.position)
             have++;
+    if (r->wait.replicas > paxos_quorum_accept(&g->config)) thrifty_hurry(g);
     if (have < r->wait.replicas - 1 && !last) return ATTEMPT_WAITING;
     request_wait_reply(r, have);
     return ATTEMPT_FINISHED;
