@@ -1358,6 +1358,47 @@ TEST(the_check_of_a_large_backup_ends_between_full_backups_or_is_reported_as_beh
     stop(&t);
 }
 
+static void start_large(struct fixture *t)
+{
+    start_with_option(t, 1, 1, "backup-retention-seconds", "2");
+    command(t, "CONFIG SET backup-full-interval-seconds 1");
+    back_up_noise(t, 24);
+}
+
+/* A second of log counts as about 1 MiB, because of its requests. */
+TEST(the_daily_cost_of_a_large_backup_follows_the_changes, CI)
+{
+    struct fixture t;
+    start_large(&t);
+    int64_t full_ms = status(&t)->last_full_ms;
+    AWAIT(&t, status(&t)->checked_ms > full_ms);
+    struct object_bucket_stats before = object_bucket_stats(t.bucket);
+    for (int i = 0; i < 5; i++) write_keys(&t, 1), cluster_run(&t.c, 1000);
+    struct object_bucket_stats after = object_bucket_stats(t.bucket);
+    assert_int_equal(status(&t)->last_full_ms, full_ms);
+    assert_in_range(after.put_bytes - before.put_bytes, 1, 1u << 20);
+    assert_in_range(after.get_bytes - before.get_bytes, 1, 24u << 20);
+    assert_false(status(&t)->check_is_behind);
+
+    AWAIT(&t, status(&t)->last_full_ms > full_ms);
+    assert_in_range(status(&t)->last_full_ms - full_ms, 8000, 20000);
+    assert_false(status(&t)->check_is_behind);
+    cluster_run(&t.c, 4000);
+    assert_int_equal(status(&t)->fulls, 1);
+    stop(&t);
+}
+
+TEST(an_erasure_ends_the_wait_for_a_full_backup, CI)
+{
+    struct fixture t;
+    start_large(&t);
+    int64_t full_ms = status(&t)->last_full_ms;
+    command(&t, "SYNOD ERASE");
+    AWAIT(&t, node_of(&t)->ring.erasure.backup_ms > full_ms);
+    assert_in_range(status(&t)->last_full_ms - full_ms, 1000, 8000);
+    stop(&t);
+}
+
 /* The bytes alone would fit the rate, but the many small requests do not. */
 TEST(a_check_that_ends_no_pass_is_reported_as_behind_also_after_a_restart)
 {

@@ -25,14 +25,14 @@ const struct setting setting_table[SETTING_COUNT] = {
         {"backup-check-rate", SETTING_SIZE, "auto", .has_auto = true,
          .help = "The bytes per second at which the cluster reads its newest restore point again "
                  "and again. A request counts as at least 64 KiB. With `auto`, that is 1 MiB, or "
-                 "enough to read it in half the time between two full backups. With 0, each object "
-                 "is checked "
-                 "only once, after its upload."},
+                 "enough to read each new full backup in half of backup-full-interval-seconds. "
+                 "With 0, each object is checked only once, after its upload."},
     [SETTING_BACKUP_FULL_INTERVAL_S] =
         {"backup-full-interval-seconds", SETTING_INTEGER, "86400", 0, INT32_MAX,
          .unit_us = SETTING_SECONDS,
-         .help = "The time between the starts of two full backups; 0 means only on request and "
-                 "after a gap."},
+         .help =
+             "The time between the starts of two full backups; 0 means only on request and "
+             "after a gap. A large database with few changes waits for up to 30 times as long."},
     [SETTING_BACKUP_LOG_LIMIT] =
         {"backup-log-limit", SETTING_SIZE, "4294967296", 1, .bound = SETTING_AT_LEAST_OWN,
          .help = "The most bytes of WAL that a node keeps for entries that are not in the backup "

@@ -90,20 +90,26 @@ static int64_t period_ms(const struct node *n)
     return ms && ms < PERIOD_MS_MAX ? ms : PERIOD_MS_MAX;
 }
 
-/* Returns the bytes per second for the patrol. An index names about one object with the log of each
- * node, and one part of a base. */
+/* Returns true if the full backup has been read once, and is so large that the least rate could not
+ * repeat that in each period. Its daily cost would otherwise follow its size. */
+static bool may_slow_down(const struct backup_coordinator *c)
+{
+    const struct catalog_full *f = &c->view.restorable;
+    return c->check.rate == SETTING_AUTO && c->check.progress.checked_ms >= f->completed_ms &&
+           f->base_bytes / AUTO_RATE_MIN > (uint64_t)period_ms(c->backup->node) / 1000;
+}
+
+/* Returns the bytes per second for the patrol. */
 static uint64_t patrol_rate(const struct backup_coordinator *c)
 {
     const struct node *n = c->backup->node;
     const struct check_job *j = &c->check.job;
     const struct catalog_full *f = &c->view.restorable;
     if (c->check.rate != SETTING_AUTO) return (uint64_t)c->check.rate;
-    uint64_t requests_per_index = 2;
-    NODE_FOR_EACH (n, id) requests_per_index += node_is_member(n, id);
     uint64_t indexes = j->patrol.last_index > j->start ? j->patrol.last_index - j->start : 0;
-    uint64_t cost =
-        f->base_bytes + f->log_bytes + indexes * requests_per_index * SCRUB_REQUEST_BYTES;
+    uint64_t cost = f->base_bytes + coordinator_log_cost_bytes(c, indexes);
     uint64_t rate = 2 * cost / (uint64_t)(period_ms(n) / 1000);
+    if (may_slow_down(c)) rate /= 2 * FULL_POSTPONED_INTERVALS_MAX;
     return rate > AUTO_RATE_MIN ? rate : AUTO_RATE_MIN;
 }
 
@@ -313,8 +319,8 @@ void check_tick(struct backup_coordinator *c)
         k->key_missing_since = 0;
         resume(c);
     }
-    /* No time counts against the check while it has nothing to read, or is turned off. */
-    if (!k->progress.since_ms || !c->view.restorable.id ||
+    /* No time counts against the check while it has nothing new to read, or is turned off. */
+    if (!k->progress.since_ms || !c->view.restorable.id || may_slow_down(c) ||
         coordinator_is_future(c, k->progress.since_ms) ||
         !setting_number(n, SETTING_BACKUP_CHECK_RATE))
         k->progress.since_ms = backup_now_ms(n);

@@ -458,6 +458,37 @@ static bool has_all_cursors(const struct catalog_view *v)
     return true;
 }
 
+/* Returns true if an erasure has ended that the full backup does not reflect yet. */
+static bool erasure_awaits_base(const struct ring_erasure *e, const struct catalog_full *f)
+{
+    for (int i = 0; i < RING_ERASURE_STEPS; i++)
+        if (e->steps[i].erased_ms && e->steps[i].ticket > f->ticket_min) return true;
+    return false;
+}
+
+/* A scheduled full backup would save little while its log costs less than half of its base. The
+ * daily upload thus follows the changes. An erasure needs a new base, so that the old one expires.
+ */
+static bool postpones_full(const struct backup_coordinator *c)
+{
+    const struct node *n = c->backup->node;
+    const struct catalog_full *f = &c->view.restorable;
+    const struct ring_erasure *e = &n->ring.erasure;
+    int64_t interval_ms = 1000 * setting_number(n, SETTING_BACKUP_FULL_INTERVAL_S);
+    return f->id && backup_now_ms(n) < f->began_ms + FULL_POSTPONED_INTERVALS_MAX * interval_ms &&
+           coordinator_log_cost_bytes(c, c->view.status.last_index - f->id) < f->base_bytes / 2 &&
+           !erasure_awaits_base(e, f);
+}
+
+/* An index names about one object with the log of each node, and one part of a base. */
+uint64_t coordinator_log_cost_bytes(const struct backup_coordinator *c, uint64_t indexes)
+{
+    const struct node *n = c->backup->node;
+    uint64_t requests_per_index = 2;
+    NODE_FOR_EACH (n, id) requests_per_index += node_is_member(n, id);
+    return c->view.restorable.log_bytes + indexes * requests_per_index * SCRUB_REQUEST_BYTES;
+}
+
 static bool full_is_due(const struct backup_coordinator *c)
 {
     const struct node *n = c->backup->node;
@@ -469,7 +500,7 @@ static bool full_is_due(const struct backup_coordinator *c)
     if (v->last_full_ms != v->last_began_ms) return false;
     if (v->status.needs_signed_full) return true;
     if (c->requested_ms > v->last_began_ms || check_wants_full(c)) return true;
-    return interval_ms && backup_now_ms(n) >= v->last_began_ms + interval_ms;
+    return interval_ms && backup_now_ms(n) >= v->last_began_ms + interval_ms && !postpones_full(c);
 }
 
 /* Returns true if the object's log continues the shipped log, and then extends that. */
@@ -525,6 +556,27 @@ static bool skips_idle_round(struct backup_coordinator *c)
     return c->round.idle_count > IDLE_ROUNDS_MIN && c->round.idle_count % IDLE_ROUNDS_PER_INDEX;
 }
 
+/* Returns how many of the newest full backups span that many intervals of the schedule. The span of
+ * a postponed one is limited by its indexes, which no jump of the clocks can add to. */
+static uint32_t fulls_to_keep(const struct backup_coordinator *c, uint32_t intervals)
+{
+    const struct node *n = c->backup->node;
+    uint64_t interval_ms = 1000 * (uint64_t)setting_number(n, SETTING_BACKUP_FULL_INTERVAL_S);
+    uint64_t index_ms = IDLE_ROUNDS_PER_INDEX * backup_interval(n) / MS;
+    uint64_t end_index = c->view.status.last_index;
+    int64_t end_ms = backup_now_ms(n);
+    uint32_t count, spanned = 0, kept = 0;
+    const struct catalog_full *fulls = catalog_fulls(c->index.catalog, &count);
+    for (; interval_ms && spanned < intervals && kept < count; kept++) {
+        const struct catalog_full *f = &fulls[count - 1 - kept];
+        uint64_t indexes = u64_min(end_index - f->id, f->base_bytes / 2 / SCRUB_REQUEST_BYTES);
+        uint64_t span_ms = u64_min((uint64_t)(end_ms - f->began_ms), indexes * index_ms);
+        spanned += (uint32_t)u64_max(1, u64_min(span_ms / interval_ms, intervals));
+        end_index = f->id, end_ms = f->began_ms;
+    }
+    return spanned < intervals ? intervals : kept;
+}
+
 static void append(struct backup_coordinator *c)
 {
     struct index_job *j = &c->index;
@@ -538,6 +590,7 @@ static void append(struct backup_coordinator *c)
     }
     /* Pruning does not wait for an upload, which cannot succeed if the target is full. */
     j->retention = retention_of(c->backup->node);
+    j->retention.fulls = fulls_to_keep(c, j->retention.fulls);
     /* An older full backup may be the only one that can still be restored. */
     j->prune =
         catalog_expired_fulls(j->catalog, j->retention) && !check_has_failed(c) && !c->disputed;

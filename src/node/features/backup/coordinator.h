@@ -10,6 +10,9 @@
 #include "backup/scrub.h"
 #include "node/features/backup/internal.h"
 
+/* The most intervals of the schedule between two full backups. */
+#define FULL_POSTPONED_INTERVALS_MAX 30
+
 /* The coordinator's knowledge of one node, which may be its own. */
 struct uploader {
     uint16_t node;
@@ -161,6 +164,9 @@ void coordinator_reload_index(struct backup *b);
 /* Returns true if the Unix time `ms` is further ahead than clock skew explains. It then comes from
  * a wrong clock, and the restore points may not reach it for years. */
 bool coordinator_is_future(const struct backup_coordinator *c, int64_t ms);
+/* Returns the cost of reading the log of view.restorable, if it has that many indexes. A request
+ * counts as SCRUB_REQUEST_BYTES. */
+uint64_t coordinator_log_cost_bytes(const struct backup_coordinator *c, uint64_t indexes);
 void coordinator_free(struct backup *b);
 
 /* ---- custody.c ---- */
