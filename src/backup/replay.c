@@ -341,7 +341,7 @@ static bool report_progress(struct replay *r, uint64_t done, uint64_t total)
            fail(r, "the restore was cancelled");
 }
 
-/* Empties a part of a base that has no row for this node. Returns the bytes that it saves. */
+/* Empties a part of a base that has no row to store. Returns the bytes that it saves. */
 static uint64_t skip_foreign_part(const struct replay *r, struct data_object *o)
 {
     const struct piece *p = o->pieces;
@@ -637,6 +637,7 @@ static void select_slots(struct replay *r)
 {
     const struct initial_layout *l = r->options->layout;
     memset(r->stores, true, sizeof r->stores);
+    if (r->options->slots) memcpy(r->stores, r->options->slots, sizeof r->stores);
     for (uint32_t i = 0; l && i < l->group_count; i++)
         if (!initial_layout_holds(l, i, r->options->node))
             memset(r->stores + l->group[i].slot_lo, false,

@@ -72,6 +72,7 @@ struct replay_options {
      * slot 0 that are archive_row_is_shared. Other groups' parts of bases are not downloaded. */
     const struct initial_layout *layout;
     uint16_t node;
+    const bool *slots; /* If not NULL, likewise selects single slots. It has SLOT_COUNT elements. */
     size_t batch_bytes; /* The memory for sorting the log. 0 means REPLAY_BATCH_BYTES. */
     /* Optional. Rows for which it returns false are not stored. */
     bool (*keep)(void *ctx, struct bytes key);

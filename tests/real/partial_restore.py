@@ -117,6 +117,26 @@ def all_types_come_back_under_other_colocation_rules_and_only_the_chosen_keys_ch
     expect("backup" not in other.status()["cluster"])
 
 
+@scenario(limit=180, backends=ONE)
+def a_restore_of_a_few_keys_reads_only_their_part_of_the_full_backup(env):
+    n = start_with_backup(env)
+    keys = {"plain": "plain", "bull:mail:17": "bull:mail:17", "a*b": "a\\*b", "{u1}:name": "{u1}:*"}
+    with n.conn() as conn:
+        for at in range(0, 1024, 32):
+            conn.pipeline([("SET", f"filler{i}", os.urandom(64 << 10)) for i in range(at, at + 32)])
+        conn.pipeline([("RPUSH", key, *(f"{i:0100}" for i in range(500))) for key in keys])
+        requested = conn.do("SYNOD", "BACKUP", "CREATE")
+        until(60, "the full backup is complete", lambda: n.status()["cluster"]["backup"]["last_full_ms"] >= requested)
+        conn.pipeline([("RPUSH", key, "from the log") for key in keys])
+        ms = moment()
+        conn.do("DEL", *keys)
+        for key, pattern in keys.items():
+            done = run(["sh", "-c", '"$@" && cat /proc/$$/io', "sh", *restore_command(env, n, ms, n, "--match", pattern)], timeout=120)
+            expect(conn.do("LLEN", key) == 501, key, done.stderr)
+        read_mib = int(re.search(r"rchar: (\d+)", done.stdout)[1]) >> 20
+        expect(read_mib < 32, f"the restore of one slot has read {read_mib} of 64 MiB")
+
+
 @scenario(backends=ONE)
 def a_restore_stops_if_the_cluster_rejects_its_keys(env):
     n = start_with_backup(env)

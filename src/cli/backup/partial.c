@@ -77,6 +77,22 @@ static bool keep_row(void *ctx, struct bytes key)
            (!o->match || bytes_glob(bytes_str(o->match), keys_suffix(key, KEYS_META_HEAD), false));
 }
 
+/* Marks the slots that keys which match `pattern` can have. Returns false if that may be any slot.
+ * The backup's colocation rules are not known yet, so any prefix of a name may be its hashed part.
+ */
+static bool select_slots(const char *pattern, bool slots[SLOT_COUNT])
+{
+    SCOPED_BUF name = {0};
+    for (; *pattern && !strchr("*?[", *pattern); pattern++) {
+        pattern += pattern[0] == '\\' && pattern[1];
+        buf_u8(&name, (uint8_t)*pattern);
+    }
+    if (*pattern && !slot_hash_tag(buf_bytes(&name)).size) return false;
+    for (size_t size = 0; size <= name.size; size++)
+        slots[slot_of(bytes_of(name.data, size))] = true;
+    return true;
+}
+
 static bool show_replay(void *ctx, uint64_t done_bytes, uint64_t total_bytes)
 {
     struct partial *p = ctx;
@@ -402,6 +418,8 @@ static int replay_and_copy(struct partial *p, struct replay_options replay)
 {
     struct replay_result result;
     uint64_t began_ms = clock_ms();
+    bool slots[SLOT_COUNT] = {0};
+    if (p->options->match && select_slots(p->options->match, slots)) replay.slots = slots;
     replay.engine = p->engine;
     replay.keep = keep_row;
     replay.progress = show_replay;
