@@ -199,6 +199,49 @@ TEST(an_idle_cluster_erases_by_itself_before_the_bound, CI)
     fixture_deinit(&t);
 }
 
+static uint64_t a_terabyte(struct engine *e)
+{
+    (void)e;
+    return 1000000000000;
+}
+
+/* Returns once the first node has rewritten its files in a scheduled round. */
+static void begin_round_at_a_terabyte(struct fixture *t)
+{
+    static struct engine_ops ops;
+    fixture_init(t, 3, 1);
+    ops = *t->c.member[0].engine->ops;
+    ops.disk_bytes = a_terabyte;
+    for (uint32_t i = 0; i < 3; i++) t->c.member[i].engine->ops = &ops;
+    plant_and_delete(t);
+    t->requested_ms = t->c.member[0].node->wall_ms + 1;
+    advance_clocks(t, 23 * 24 * HOUR_MS);
+    AWAIT(t, !node_has_secret(t, 0));
+    cluster_run(&t->c, 5000);
+    assert_true(node_has_secret(t, 1) && node_has_secret(t, 2));
+}
+
+TEST(large_nodes_rewrite_their_files_in_turn_and_within_the_bound, CI)
+{
+    struct fixture t;
+    begin_round_at_a_terabyte(&t);
+    advance_clocks(&t, 28 * HOUR_MS);
+    assert_true(!node_has_secret(&t, 1) && node_has_secret(&t, 2));
+    advance_clocks(&t, 28 * HOUR_MS);
+    expect_gone(&t);
+    assert_non_null(strstr(must(&t, "INFO erasure"), "erasure_overdue:0"));
+    fixture_deinit(&t);
+}
+
+TEST(a_request_does_not_wait_for_the_turns, CI)
+{
+    struct fixture t;
+    begin_round_at_a_terabyte(&t);
+    request(&t, "SYNOD ERASE");
+    expect_gone(&t);
+    fixture_deinit(&t);
+}
+
 TEST(bgrewriteaof_erases_at_most_once_a_day)
 {
     struct fixture t;

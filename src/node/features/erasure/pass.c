@@ -6,9 +6,10 @@
 #include "node/groups/repair.h"
 #include "node/replica/replica.h"
 
-#define STEP_NS            (20 * MS)
-#define STEP_NS_PER_GROUP  (50 * 1000)
-#define SET_ASIDE_RETRY_NS (1000 * MS)
+#define STEP_NS              (20 * MS)
+#define STEP_NS_PER_GROUP    (50 * 1000)
+#define SET_ASIDE_RETRY_NS   (1000 * MS)
+#define REWRITE_BYTES_PER_MS (10u << 10) /* a third of the measured speed */
 /* Data that a node has set aside may help an operator, so only `synod erase` deletes it at once.
  * Otherwise it stays for this part of the bound on the age of deleted data, or for a day. */
 #define SET_ASIDE_AGE_DIVISOR 8
@@ -147,11 +148,32 @@ static void bound_age_of_logs(struct erasure *x)
     if (age_ms && (n->now - x->logs_erased_at) / MS > age_ms / 8 * 7) erase_logs(x);
 }
 
+/* In a scheduled round, the nodes begin to rewrite their files one after another, so that a
+ * majority keeps its full speed. The turns use at most half of the time that the schedule leaves.
+ */
+static bool awaits_turn(struct node *n)
+{
+    const struct ring_erasure *e = &n->ring.erasure;
+    uint64_t earlier = 0, nodes = 0;
+    if (erasure_is_requested(e) || n->wall_ms < e->began_ms) return false;
+    NODE_FOR_EACH (n, id) {
+        nodes += node_is_member(n, id);
+        earlier += node_is_member(n, id) && id < n->identity.node;
+    }
+    int64_t left_ms =
+        (e->erased_ms ? e->erased_ms : e->since_ms) + erasure_age_max_ms(n) - e->began_ms;
+    if (!earlier || left_ms <= 0) return false;
+    uint64_t turn_ms = u64_min(n->storage.flush.engine_bytes / REWRITE_BYTES_PER_MS,
+                               (uint64_t)left_ms / 2 / nodes);
+    return (uint64_t)(n->wall_ms - e->began_ms) < earlier * turn_ms;
+}
+
 static enum erasure_wait clean_files(struct erasure *x)
 {
     struct node *n = x->node;
     struct engine *e = n->config.engine;
     bool begins = x->pass.step != PASS_ENGINE;
+    if (begins && awaits_turn(n)) return ERASURE_WORKING;
     if (begins && !erasure_is_by_cron(&n->ring.erasure)) erase_logs(x);
     x->pass.step = PASS_ENGINE;
     struct engine_erasure engine = e->ops->erase(e, begins);
