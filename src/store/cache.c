@@ -561,6 +561,7 @@ bool value_cache_end_iteration(struct value_cache *c)
     segments_free(&c->retired);
     c->retired_bytes = 0;
     c->evict_credit = EVICT_BYTES;
+    cache_fetch_state(c)->paged_reads = 0;
     return over;
 }
 

@@ -85,6 +85,9 @@ struct engine_ops {
     /* Reads one key from the storage engine. Clears *value, and fills it if the key exists
      * (ENGINE_FOUND). */
     enum engine_result (*get)(struct engine *e, struct bytes key, bool block, struct buf *value);
+    /* Like `get` without blocking, but also reads the files' pages that the kernel has cached. That
+     * takes some microseconds. Event loop only. NULL in an engine that has no files. */
+    enum engine_result (*get_paged)(struct engine *e, struct bytes key, struct buf *value);
     /* Reads one key from a snapshot of the storage engine, waiting for the disk if necessary.
      * Unlike a bulk scan, it fills the block cache. */
     enum engine_result (*get_at)(struct engine *e, const struct engine_snapshot *at,

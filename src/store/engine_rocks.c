@@ -67,6 +67,7 @@
 #define OPEN_FILE_CACHE_BYTES  (32u << 10) /* The block cache that allows one more open file. */
 #define OPEN_FILES_MIN         32u
 #define SHORTAGE_REMEDY        "raise the limit on open files or memory"
+#define FILE_OPENING_MS        100
 #define DROP_BYTES_MIN         (128u << 10)
 /* The least size of a dropped range doubles with each this many entries of the map, which bounds
  * the map. */
@@ -88,7 +89,8 @@ struct engine_rocks {
     rocksdb_block_based_table_options_t *table_options;
     rocksdb_cache_t *cache;
     size_t cache_max;
-    uint32_t files_max; /* The number of SSTs that may stay open. */
+    uint32_t files_max;       /* The number of SSTs that may stay open. */
+    uint64_t nowait_after_ms; /* Until then, rocks_get_paged reads only the block cache. */
     uint32_t reserve_bytes;
     uint64_t reserve_owed_bytes;                        /* The size that reserve_repay restores. */
     rocksdb_readoptions_t *read_cached, *read_blocking; /* Options for point reads. */
@@ -247,6 +249,16 @@ static void view_release(struct engine_rocks *r, struct rocks_view *view)
     if (rocks_views_release(r->views, view)) rocks_reclaim_note_garbage(r->reclaim);
 }
 
+static enum engine_result take_value(rocksdb_pinnableslice_t *take_slice, struct buf *value)
+{
+    if (!take_slice) return ENGINE_ABSENT;
+    size_t size;
+    const char *data = rocksdb_pinnableslice_value(take_slice, &size);
+    buf_append(value, data, size);
+    rocksdb_pinnableslice_destroy(take_slice);
+    return ENGINE_FOUND;
+}
+
 static enum engine_result get_with(struct engine_rocks *r, const rocksdb_readoptions_t *options,
                                    struct bytes stored, struct buf *value)
 {
@@ -254,13 +266,7 @@ static enum engine_result get_with(struct engine_rocks *r, const rocksdb_readopt
     rocksdb_pinnableslice_t *slice =
         rocksdb_get_pinned(r->db, options, (const char *)stored.data, stored.size, &error);
     buf_clear(value);
-    if (error) return rocks_read_error(r, "get", error);
-    if (!slice) return ENGINE_ABSENT;
-    size_t size;
-    const char *data = rocksdb_pinnableslice_value(slice, &size);
-    buf_append(value, data, size);
-    rocksdb_pinnableslice_destroy(slice);
-    return ENGINE_FOUND;
+    return error ? rocks_read_error(r, "get", error) : take_value(slice, value);
 }
 
 /* Reads the stored value, which is only the marker if the row is divided. */
@@ -587,6 +593,50 @@ static enum engine_result rocks_get(struct engine *e, struct bytes key, bool blo
     return result == ENGINE_FOUND && needs_iterator(value, block)
                ? get_by_iterator(e, NULL, key, block, value)
                : result;
+}
+
+static uint64_t coarse_clock_ms(void)
+{
+    struct timespec t;
+    (void)clock_gettime(CLOCK_MONOTONIC_COARSE, &t);
+    return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / 1000000;
+}
+
+static enum engine_result get_without_waiting(struct engine_rocks *r, struct bytes stored,
+                                              struct buf *value)
+{
+    char *error = NULL;
+    rocks_fs_nowait_begin();
+    rocksdb_pinnableslice_t *slice =
+        rocksdb_get_pinned(r->db, r->read_blocking, (const char *)stored.data, stored.size, &error);
+    enum rocks_nowait how = rocks_fs_nowait_end();
+    /* A thread will open the file now, and holds a mutex meanwhile for which this read would wait.
+     */
+    if (how == ROCKS_NOWAIT_CLOSED) r->nowait_after_ms = coarse_clock_ms() + FILE_OPENING_MS;
+    enum engine_result result = take_value(slice, value);
+    rocksdb_free(error);
+    return error || how != ROCKS_NOWAIT_READ ? ENGINE_MISS : result;
+}
+
+static enum engine_result rocks_get_paged(struct engine *e, struct bytes key, struct buf *value)
+{
+    struct engine_rocks *r = rocks_of(e);
+    if (coarse_clock_ms() < r->nowait_after_ms) return rocks_get(e, key, false, value);
+    SCOPED_BUF stored = {0};
+    struct rocks_view *view = rocks_views_hold(r->views, NULL);
+    bool is_current = !view->snapshot;
+    planes_store_key(&view->planes, key, &stored);
+    buf_clear(value);
+    enum engine_result result =
+        is_current ? get_without_waiting(r, buf_bytes(&stored), value) : ENGINE_MISS;
+    view_release(r, view);
+    if (!is_current || (result == ENGINE_FOUND && needs_iterator(value, true)))
+        return rocks_get(e, key, false, value);
+    if (result != ENGINE_MISS) return result;
+    pthread_mutex_lock(&r->lock);
+    r->misses++;
+    pthread_mutex_unlock(&r->lock);
+    return result;
 }
 
 /* ---- sizes and properties of files ---- */
@@ -1675,14 +1725,16 @@ static void rocks_table_options(struct engine_rocks *r, size_t cache_bytes)
     rocksdb_options_set_block_based_table_factory(r->options, t);
 }
 
-/* An open file also needs memory, mostly for the top levels of its index and filter. */
-static uint32_t open_files_max(size_t cache_bytes)
+/* An open file also needs memory, mostly for the top levels of its index and filter. At least a
+ * quarter of the engine's descriptors are for reads that must not wait. */
+static void divide_descriptors(struct engine_rocks *r, size_t cache_bytes)
 {
-    struct rlimit limit;
-    uint64_t files = cache_bytes / OPEN_FILE_CACHE_BYTES;
-    if (getrlimit(RLIMIT_NOFILE, &limit) == 0 && limit.rlim_cur / ENGINE_FILES_DIVISOR < files)
-        files = limit.rlim_cur / ENGINE_FILES_DIVISOR;
-    return files < OPEN_FILES_MIN ? OPEN_FILES_MIN : (uint32_t)files;
+    struct rlimit limit = {RLIM_INFINITY, RLIM_INFINITY};
+    (void)getrlimit(RLIMIT_NOFILE, &limit);
+    uint64_t share = u64_min(limit.rlim_cur / ENGINE_FILES_DIVISOR, INT32_MAX);
+    uint64_t files = u64_min(cache_bytes / OPEN_FILE_CACHE_BYTES, share - share / 4);
+    r->files_max = (uint32_t)u64_max(files, OPEN_FILES_MIN);
+    rocks_fs_allow_nowait(r->fs, share > r->files_max ? (uint32_t)share - r->files_max : 0);
 }
 
 static uint64_t classes_of_key(void *ctx, const uint8_t *key, size_t size)
@@ -1708,7 +1760,7 @@ static void rocks_options(struct engine_rocks *r, size_t cache_bytes)
     if (r->due_of) rocks_due_record(o, (struct rocks_due_source){due_of_key, r});
     rocksdb_options_set_create_if_missing(o, 1);
     rocksdb_options_set_paranoid_checks(o, 1);
-    r->files_max = open_files_max(cache_bytes);
+    divide_descriptors(r, cache_bytes);
     rocksdb_options_set_max_open_files(o, (int)r->files_max);
     /* Each shard of the table cache has a limit of its own, which is rounded up. */
     rocksdb_options_set_table_cache_numshardbits(o, 2);
@@ -1992,6 +2044,7 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
 {
     static const struct engine_ops ops = {
         .get = rocks_get,
+        .get_paged = rocks_get_paged,
         .get_at = rocks_get_at,
         .iter_new = rocks_iter_new,
         .scan_new = rocks_scan_new,

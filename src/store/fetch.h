@@ -15,6 +15,8 @@
 
 #include <stdatomic.h>
 
+#define FETCH_PAGED_READS_MAX 64
+
 /* The disk reads of a node. The value cache contains this state, because all groups share both. */
 struct fetch_state {
     uint32_t jobs;             /* submitted to the read pool and not finished */
@@ -22,6 +24,7 @@ struct fetch_state {
     atomic_size_t value_bytes; /* the values that those batches have loaded; any thread */
     uint8_t misses;            /* one bit for each of the latest cache-only lookups; 1: a miss */
     uint8_t skipped;           /* counts the lookups that could have been skipped */
+    uint32_t paged_reads;      /* in this iteration of the event loop */
 };
 
 struct fetch_batch;
@@ -48,6 +51,13 @@ static inline void fetch_note_lookup(struct fetch_state *s, bool missed)
 static inline bool fetch_skips_lookup(struct fetch_state *s)
 {
     return s->misses == UINT8_MAX && ++s->skipped % 8;
+}
+/* Returns true if the event loop may read a row from the page cache itself. That saves two thread
+ * switches and a second evaluation, but lengthens the iteration. A loop that is overloaded finds
+ * more reads in one iteration, and leaves the rest to the threads. */
+static inline bool fetch_admits_paged_read(struct fetch_state *s)
+{
+    return s->paged_reads < FETCH_PAGED_READS_MAX && ++s->paged_reads;
 }
 
 #endif

@@ -196,8 +196,11 @@ static enum engine_result layers_get_engine(struct layers *s, struct bytes key,
     struct fetch_state *fetches = cache_fetch_state(s->cache);
     bool first = mode == LAYERS_READ_FIRST_ATTEMPT;
     if (first && fetch_skips_lookup(fetches)) return ENGINE_MISS;
+    bool blocks = mode == LAYERS_READ_BLOCKING;
     enum engine_result result =
-        engine_get(s->engine, key, mode == LAYERS_READ_BLOCKING, &s->scratch);
+        !blocks && s->engine->ops->get_paged && fetch_admits_paged_read(fetches)
+            ? s->engine->ops->get_paged(s->engine, key, &s->scratch)
+            : engine_get(s->engine, key, blocks, &s->scratch);
     if (first) fetch_note_lookup(fetches, result == ENGINE_MISS);
     if (result == ENGINE_FOUND || result == ENGINE_ABSENT) {
         struct bytes kept =

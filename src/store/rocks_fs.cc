@@ -10,6 +10,7 @@
 #include <rocksdb/sst_file_reader.h>
 #include <rocksdb/utilities/ldb_cmd.h>
 #include <sys/stat.h>
+#include <sys/uio.h>
 #include <unistd.h>
 
 #include <atomic>
@@ -69,6 +70,20 @@ const useconds_t SHORTAGE_PAUSE_US = 50000;
 const char RESERVE_FILE[] = "/reserve";
 const uint64_t RESERVE_STEP_BYTES = 16u << 10;
 
+const size_t NOWAIT_BYTES_MAX = 64u << 10; /* A larger block takes too long to decompress. */
+
+/* RocksDB passes no context from a lookup to the file system. */
+thread_local struct {
+    bool is_on;
+    enum rocks_nowait result;
+} nowait;
+
+IOStatus refuse_to_wait(enum rocks_nowait why)
+{
+    if (nowait.result < why) nowait.result = why;
+    return IOStatus::IOError("the read would wait for the disk");
+}
+
 uint64_t file_bytes(const std::string &file)
 {
     struct stat st;
@@ -117,7 +132,8 @@ class Guard : public rocksdb::FileSystemWrapper
     uint64_t rate = 0; /* Read limit in bytes per second; 0 for none. */
     /* A read has failed for another reason than damage. */
     std::atomic<bool> unreadable{false};
-    std::atomic<int> shortage{0}; /* The errno of a shortage that outlasted all retries. */
+    std::atomic<int> shortage{0};         /* The errno of a shortage that outlasted all retries. */
+    std::atomic<int64_t> nowait_files{0}; /* How many more files may get a second descriptor. */
 
     Guard(const char *path, void (*on_fatal)(void *ctx, const char *why), void *on_fatal_ctx,
           struct rocks_fs_plan *tests)
@@ -415,10 +431,18 @@ class GuardedRandomAccessFile : public rocksdb::FSRandomAccessFileOwnerWrapper
                             std::unique_ptr<rocksdb::FSRandomAccessFile> &&file)
         : FSRandomAccessFileOwnerWrapper(std::move(file)), guard(g), name(f)
     {
+        if (guard->nowait_files-- > 0) nowait_fd = open(f.c_str(), O_RDONLY | O_CLOEXEC);
+        if (nowait_fd < 0) guard->nowait_files++;
+        if (nowait_fd >= 0) (void)posix_fadvise(nowait_fd, 0, 0, POSIX_FADV_RANDOM);
+    }
+    ~GuardedRandomAccessFile() override
+    {
+        if (nowait_fd >= 0) (void)close(nowait_fd), guard->nowait_files++;
     }
     IOStatus Read(uint64_t at, size_t size, const IOOptions &o, Slice *result, char *scratch,
                   IODebugContext *d) const override
     {
+        if (nowait.is_on) return read_page_cache(at, size, result, scratch);
         return guard->read(name, size,
                            [&] { return target()->Read(at, size, o, result, scratch, d); });
     }
@@ -426,6 +450,18 @@ class GuardedRandomAccessFile : public rocksdb::FSRandomAccessFileOwnerWrapper
   private:
     Guard *guard;
     std::string name;
+    int nowait_fd = -1; /* RocksDB does not reveal its own descriptor. */
+
+    /* Any failure counts as a miss, so that a blocking read classifies it (INV-FS-3). */
+    IOStatus read_page_cache(uint64_t at, size_t size, Slice *result, char *scratch) const
+    {
+        struct iovec to = {scratch, size};
+        if (nowait_fd < 0 || size > NOWAIT_BYTES_MAX ||
+            preadv2(nowait_fd, &to, 1, (off_t)at, RWF_NOWAIT) != (ssize_t)size)
+            return refuse_to_wait(ROCKS_NOWAIT_UNCACHED);
+        *result = Slice(scratch, size);
+        return IOStatus::OK();
+    }
 };
 
 IOStatus Guard::NewWritableFile(const std::string &f, const FileOptions &o,
@@ -454,6 +490,7 @@ IOStatus Guard::NewRandomAccessFile(const std::string &f, const FileOptions &o,
                                     IODebugContext *d)
 {
     std::unique_ptr<rocksdb::FSRandomAccessFile> file;
+    if (nowait.is_on) return refuse_to_wait(ROCKS_NOWAIT_CLOSED);
     IOStatus s = read(f, 0, [&] { return target()->NewRandomAccessFile(f, o, &file, d); });
     if (s.ok()) r->reset(new GuardedRandomAccessFile(this, f, std::move(file)));
     return s;
@@ -515,6 +552,22 @@ void rocks_fs_free(struct rocks_fs *fs)
 rocksdb_env_t *rocks_fs_env(struct rocks_fs *fs)
 {
     return &fs->c;
+}
+
+void rocks_fs_allow_nowait(struct rocks_fs *fs, uint32_t descriptors)
+{
+    fs->guard->nowait_files = descriptors;
+}
+
+void rocks_fs_nowait_begin(void)
+{
+    nowait = {true, ROCKS_NOWAIT_READ};
+}
+
+enum rocks_nowait rocks_fs_nowait_end(void)
+{
+    nowait.is_on = false;
+    return nowait.result;
 }
 
 int rocks_fs_shortage(struct rocks_fs *fs)

@@ -86,6 +86,19 @@ rocksdb_env_t *rocks_fs_env(struct rocks_fs *fs);
  */
 int rocks_fs_shortage(struct rocks_fs *fs);
 
+/* Lets this many open files have a second descriptor, without which their pages count as uncached
+ * below. Call it before the store is opened. */
+void rocks_fs_allow_nowait(struct rocks_fs *fs, uint32_t descriptors);
+enum rocks_nowait {
+    ROCKS_NOWAIT_READ,     /* All reads have succeeded. */
+    ROCKS_NOWAIT_UNCACHED, /* A page is not in the page cache. */
+    ROCKS_NOWAIT_CLOSED,   /* A file would have to be opened. */
+};
+/* Between these calls, the calling thread reads only from the kernel's page cache (RWF_NOWAIT).
+ * RocksDB ignores some failed reads, so its result counts only after ROCKS_NOWAIT_READ. */
+void rocks_fs_nowait_begin(void);
+enum rocks_nowait rocks_fs_nowait_end(void);
+
 struct rocks_check {
     const char *file;
     bool direct;   /* Reads with direct I/O, to bypass the page cache. */

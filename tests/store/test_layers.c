@@ -1,6 +1,8 @@
 /* Tests each guarantee of store/layers.h on both storage engines. test_layers_model.c has the
  * randomized test. */
 #include "world.h"
+#include "store/cache.h"
+#include "store/fetch.h"
 #include "base/prng.h"
 
 #include <pthread.h>
@@ -234,7 +236,8 @@ TEST(a_read_that_would_wait_for_the_disk_misses_is_fetched_and_then_hits)
         world_put(&w, 1, "a1", "one");
         world_put(&w, 1, "a2", "two");
         world_flush(&w, 1, "r");
-        world_crash(&w); /* Empties the caches. */
+        world_crash(&w); /* Empties the caches, except the kernel's. */
+        cache_fetch_state(w.cache)->paged_reads = FETCH_PAGED_READS_MAX;
         EXPECT_BYTES(world_get(&w, "a1", false), "(miss)");
         assert_int_equal(fetch(&w, "a1", "", false), 1);
         EXPECT_BYTES(world_get(&w, "a1", false), "one");

@@ -13,6 +13,7 @@
 #include <glob.h>
 #include <signal.h>
 #include <stdatomic.h>
+#include <sys/uio.h>
 #include <sys/wait.h>
 
 static void make_dir(char *dir)
@@ -454,7 +455,69 @@ TEST(the_number_of_open_files_is_bounded)
     struct engine *e = open_small(dir, NULL, NULL);
     assert_int_equal(walk(e, false, true, &keys), ENGINE_ABSENT);
     assert_int_equal(keys, 2 * MANY_FILES);
-    assert_in_range(open_descriptors(), before, before + MANY_FILES / 2);
+    assert_in_range(open_descriptors(), before, before + MANY_FILES * 3 / 4); /* two for each */
+    engine_close(e);
+    world_remove_dir(dir);
+}
+
+#define PAGED_ROWS 2000
+
+/* Returns the number of misses. Every other result must be right. */
+static unsigned read_paged(struct engine *e)
+{
+    SCOPED_BUF value = {0};
+    char key[16];
+    unsigned misses = 0;
+    for (unsigned i = 0; i < 2 * PAGED_ROWS; i += 40) {
+        (void)snprintf(key, sizeof key, "k%06u", i);
+        enum engine_result result = e->ops->get_paged(e, bytes_str(key), &value);
+        misses += result == ENGINE_MISS;
+        if (result == ENGINE_MISS) continue;
+        assert_int_equal(result, i < PAGED_ROWS ? ENGINE_FOUND : ENGINE_ABSENT);
+        assert_int_equal(value.size, i < PAGED_ROWS ? 1000 : 0);
+    }
+    return misses;
+}
+
+/* Opens the largest file of the store. */
+static int open_rows(const char *dir)
+{
+    char pattern[80];
+    glob_t files;
+    int fd = -1;
+    (void)snprintf(pattern, sizeof pattern, "%s/*.sst", dir);
+    assert_int_equal(glob(pattern, 0, NULL, &files), 0);
+    for (size_t i = 0; i < files.gl_pathc && (fd < 0 || lseek(fd, 0, SEEK_END) < 1000000); i++) {
+        if (fd >= 0) close(fd);
+        fd = open(files.gl_pathv[i], O_RDWR);
+    }
+    globfree(&files);
+    return fd;
+}
+
+TEST(a_paged_read_finds_cached_pages_and_misses_evicted_and_damaged_ones_without_an_error)
+{
+    static char zeros[1000000];
+    char dir[64];
+    make_dir(dir);
+    struct engine *e = must_open(dir);
+    assert_int_equal(ingest(e, 0, PAGED_ROWS, 1000), 0);
+    int fd = open_rows(dir);
+    bool is_supported = preadv2(fd, &(struct iovec){zeros, 1}, 1, 0, RWF_NOWAIT) == 1;
+    assert_int_equal(posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED), 0);
+    (void)read_paged(e);
+    for (off_t at = 0; pread(fd, zeros, sizeof zeros, at) > 0;) at += sizeof zeros;
+    if (is_supported) assert_int_equal(read_paged(e), 0);
+
+    engine_close(e);
+    memset(zeros, 0, sizeof zeros);
+    assert_int_equal(pwrite(fd, zeros, sizeof zeros, 8192), sizeof zeros);
+    e = must_open(dir);
+    assert_in_range(read_paged(e), 20, PAGED_ROWS / 40);
+    SCOPED_FIELDS stats = {0};
+    e->ops->stats(e, &stats);
+    assert_int_equal(fields_integer(&stats, "engine_errors"), 0);
+    close(fd);
     engine_close(e);
     world_remove_dir(dir);
 }
