@@ -12,7 +12,7 @@ _synod_lookup() {
     'synod check') words_='' ;;
     'synod check --') words_='--help' ;;
     'synod server') words_='' ;;
-    'synod server --') words_='--help --data --host-file --listen --peer --lane-port --sentinel-port --http --http-hosts --announce --moved-from --address-check --zone --seeds --initial-size --bootstrap --witness --hold-cluster-version --no-client-handoff --restored-from-backup --groups --replicas --colocate --capacity --dead-node-timeout --profile --cores --memory --wal-segment-size --databases --scripting --io --io-threads --read-mode --redirect --log-level --log-format --encryption-allow-core-dumps --fault --command-fault --slow-timers --config --backup-target --backup-s3-endpoint --backup-s3-region --backup-s3-profile --dir --bind --port --unixsocket --unixsocketperm --unixsocketgroup --logfile --pidfile --acl-users --enable-debug-command --requirepass --secret-file --other-secret-file --encryption-key-file --encryption-key-command --aclfile --audit-log --log-size --user --tls-port --tls-sentinel-port --tls-only --tls-cluster --tls-cert-file --tls-key-file --tls-key-file-pass --tls-ca-cert-file --tls-crl-file --tls-protocols --tls-ciphers --tls-ciphersuites --tls-prefer-server-ciphers --tls-auth-clients --tls-auth-clients-user --protected-mode' ;;
+    'synod server --') words_='--help --data --host-file --listen --peer --lane-port --sentinel-port --http --http-hosts --announce --moved-from --address-check --zone --seeds --initial-size --bootstrap --witness --hold-cluster-version --no-client-handoff --restored-from-backup --groups --replicas --colocate --capacity --dead-node-timeout --profile --cores --memory --wal-segment-size --databases --scripting --io --io-threads --read-mode --redirect --log-level --log-format --encryption-allow-core-dumps --fault --command-fault --slow-timers --store-scale --config --backup-target --backup-s3-endpoint --backup-s3-region --backup-s3-profile --dir --bind --port --unixsocket --unixsocketperm --unixsocketgroup --logfile --pidfile --acl-users --enable-debug-command --requirepass --secret-file --other-secret-file --encryption-key-file --encryption-key-command --aclfile --audit-log --log-size --user --tls-port --tls-sentinel-port --tls-only --tls-cluster --tls-cert-file --tls-key-file --tls-key-file-pass --tls-ca-cert-file --tls-crl-file --tls-protocols --tls-ciphers --tls-ciphersuites --tls-prefer-server-ciphers --tls-auth-clients --tls-auth-clients-user --protected-mode' ;;
     'synod server --data') words_='' ;;
     'synod server --host-file') words_='' ;;
     'synod server --listen') words_='' ;;
@@ -48,6 +48,7 @@ _synod_lookup() {
     'synod server --fault') words_='' ;;
     'synod server --command-fault') words_='' ;;
     'synod server --slow-timers') words_='' ;;
+    'synod server --store-scale') words_='' ;;
     'synod server --config') words_='' ;;
     'synod server --backup-target') words_='' ;;
     'synod server --backup-s3-endpoint') words_='' ;;

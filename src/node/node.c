@@ -55,7 +55,7 @@ static void config_defaults(struct node_config *c)
 {
     default_u64(&c->wal_segment_bytes, 64u << 20);
     default_u64(&c->wal_quota_bytes, 1u << 30);
-    if (!c->memtable_bytes) c->memtable_bytes = 64u << 20;
+    if (!c->memtable_bytes) c->memtable_bytes = NODE_MEMTABLE_BYTES;
     if (c->budget_bytes && c->memtable_bytes > c->budget_bytes / (2 * MEMTABLE_STALL_FACTOR))
         c->memtable_bytes = (size_t)(c->budget_bytes / (2 * MEMTABLE_STALL_FACTOR));
     default_u64(&c->inline_read_ns, 2 * MS);

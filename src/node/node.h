@@ -35,7 +35,8 @@
  * Only a job that has no task running on the node may use one of these extra places. */
 #define NODE_JOB_EXTRA_SLOTS 8
 /* A node with a memory budget below this size cannot afford the usual size limits. */
-#define NODE_SMALL_BUDGET (256u << 20)
+#define NODE_SMALL_BUDGET   (256u << 20)
+#define NODE_MEMTABLE_BYTES (64u << 20)
 /* The file of metrics and events, and the sizes at which it holds a week. */
 #define NODE_HISTORY_FILE        "history"
 #define NODE_HISTORY_BYTES       (8u << 20)
@@ -281,7 +282,7 @@ struct node_config {
     uint64_t budget_bytes;
     uint64_t system_memory_bytes; /* of the machine or the control group; 0: unknown */
     /* Limit on the total size of the node's memtables (in-memory write buffers). Above it, the
-     * largest one is flushed to disk. 0: 64 MiB. */
+     * largest one is flushed to disk. 0: NODE_MEMTABLE_BYTES. */
     size_t memtable_bytes;
     size_t cache_bytes; /* value cache; 0: its share of the budget, or 32 MiB without a budget */
     /* Estimated CPU time that a read may use on the event loop before it is offloaded to another

@@ -127,6 +127,9 @@ struct engine_ops {
      * error message (engine_last_error). */
     void (*stats)(struct engine *e, struct fields *out);
     uint64_t (*disk_bytes)(struct engine *e);
+    /* Returns the compaction debt, which is 0 while compaction keeps up with the batches. Does not
+     * block. May be NULL. */
+    uint64_t (*debt_bytes)(struct engine *e);
     /* Estimates the free disk space that the deletion of all keys needs before it frees any. Does
      * not block. May be NULL. */
     uint64_t (*wipe_bytes)(struct engine *e);
@@ -217,6 +220,9 @@ struct engine_rocks_options {
      * The callback should end the process. If it is NULL, later writes fail. */
     void (*fatal)(void *ctx, const char *why);
     void *ctx;
+    /* For tests: divides the sizes of files and merges, so that a small store has the files of a
+     * large one. The debt is that of the large store. 0 means 1. */
+    uint32_t scale;
     struct rocks_fs_plan *plan; /* Fault injection for tests (rocks_fs.h); normally NULL. */
 };
 

@@ -52,14 +52,15 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#define LEVEL_BYTES          (256u << 20)
-#define NEVER                (1 << 20) /* A file count that no trigger ever reaches. */
-#define SCAN_READAHEAD_BYTES (1u << 20)
-#define SCAN_YIELD_ROWS      512u /* Rows between yields: about 300 microseconds. */
-#define READ_TIER_CACHE      1    /* rocksdb::kBlockCacheTier */
-#define RESERVE_BYTES        (32u << 20)
-#define RESERVE_SMALL_BYTES  (12u << 20)
-#define RESERVE_KEPT_DIVISOR 4 /* This part of the reserve is only for essential files. */
+#define LEVEL_FILES           4 /* The size of level 1, if RocksDB compacts it. */
+#define LEVEL_BYTES_UNLIMITED (1ull << 46)
+#define NEVER                 (1 << 20) /* A file count that no trigger ever reaches. */
+#define SCAN_READAHEAD_BYTES  (1u << 20)
+#define SCAN_YIELD_ROWS       512u /* Rows between yields: about 300 microseconds. */
+#define READ_TIER_CACHE       1    /* rocksdb::kBlockCacheTier */
+#define RESERVE_BYTES         (32u << 20)
+#define RESERVE_SMALL_BYTES   (12u << 20)
+#define RESERVE_KEPT_DIVISOR  4 /* This part of the reserve is only for essential files. */
 /* Disk space kept free for RocksDB's manifest, which reaches slightly over 4 MiB. */
 #define MANIFEST_RESERVE_BYTES (8u << 20)
 #define PRUNE_SPARE_BYTES      (1u << 20) /* Stays free while a file is pruned. */
@@ -79,8 +80,8 @@
 #define SALVAGE_KEY_BYTES     (2u << 20) /* The keys whose rows one ingestion writes again. */
 /* RocksDB compacts level 0 itself at this many files, when the merges have fallen behind. */
 #define LEVEL0_FILES_MAX 64
-/* RocksDB cuts its output so that compacting one of the files later rewrites about this much. */
-#define COMPACTION_BYTES (4 * ROCKS_FILE_BYTES)
+/* RocksDB cuts its output so that compacting one of the files later rewrites about this many. */
+#define COMPACTION_FILES 4
 
 struct engine_rocks {
     struct engine engine;
@@ -89,6 +90,7 @@ struct engine_rocks {
     rocksdb_block_based_table_options_t *table_options;
     rocksdb_cache_t *cache;
     size_t cache_max;
+    uint64_t file_bytes;      /* The target size of an SST. */
     uint32_t files_max;       /* The number of SSTs that may stay open. */
     uint64_t nowait_after_ms; /* Until then, rocks_get_paged reads only the block cache. */
     uint32_t reserve_bytes;
@@ -951,7 +953,7 @@ static bool key_is_below(struct rocks_key a, struct rocks_key b)
 static void ingest_stored(struct ingest *g, struct writer *w, struct bytes key, struct bytes value,
                           bool deleted)
 {
-    if (w->open_bytes >= ROCKS_FILE_BYTES || (w->open_bytes && w->open_plane != key.data[0]))
+    if (w->open_bytes >= g->engine->file_bytes || (w->open_bytes && w->open_plane != key.data[0]))
         ingest_finish(g, w);
     if (w->open_bytes == 0 && !g->error) ingest_open(g, w);
     if (g->error) return;
@@ -1616,6 +1618,12 @@ static uint64_t rocks_plain_bytes(struct engine *e)
 
 /* Reports the live data size from the garbage survey. RocksDB's own estimate-live-data-size counts
  * only one of several files whose key ranges overlap. */
+static uint64_t rocks_debt_bytes(struct engine *e)
+{
+    struct engine_rocks *r = rocks_of(e);
+    return rocks_reclaim_stats(r->reclaim).debt_bytes * (ROCKS_FILE_BYTES / r->file_bytes);
+}
+
 static void reclaim_stats(struct engine_rocks *r, struct fields *out)
 {
     struct rocks_reclaim_stats s = rocks_reclaim_stats(r->reclaim);
@@ -1624,6 +1632,7 @@ static void reclaim_stats(struct engine_rocks *r, struct fields *out)
     fields_u64(out, "engine_garbage_surveys", s.surveys);
     fields_u64(out, "engine_garbage_compactions", s.compactions);
     fields_u64(out, "engine_merges", s.merges);
+    fields_u64(out, "engine_compaction_pending_bytes", rocks_debt_bytes(&r->engine));
     struct rocks_view *view = rocks_views_hold(r->views, NULL);
     fields_u64(out, "engine_dropped_ranges", view->planes.garbage_count);
     view_release(r, view);
@@ -1641,7 +1650,6 @@ static void rocks_stats(struct engine *e, struct fields *out)
         {"engine_table_readers_bytes", "rocksdb.estimate-table-readers-mem"},
         {"engine_files_level0", "rocksdb.num-files-at-level0"},
         {"engine_compactions_running", "rocksdb.num-running-compactions"},
-        {"engine_compaction_pending_bytes", "rocksdb.estimate-pending-compaction-bytes"},
         {"engine_background_errors", "rocksdb.background-errors"},
     };
     fields_text(out, "engine", "rocksdb");
@@ -1773,9 +1781,9 @@ static void rocks_options(struct engine_rocks *r, size_t cache_bytes)
     /* Compaction filters and partitioners receive their arguments in thread-local variables. */
     rocksdb_options_set_max_subcompactions(o, 1);
     rocksdb_options_set_max_background_jobs(o, 2);
-    rocksdb_options_set_target_file_size_base(o, ROCKS_FILE_BYTES);
-    rocksdb_options_set_max_bytes_for_level_base(o, LEVEL_BYTES);
-    rocksdb_options_set_max_compaction_bytes(o, COMPACTION_BYTES);
+    rocksdb_options_set_target_file_size_base(o, r->file_bytes);
+    rocksdb_options_set_max_bytes_for_level_base(o, LEVEL_FILES * r->file_bytes);
+    rocksdb_options_set_max_compaction_bytes(o, COMPACTION_FILES * r->file_bytes);
     rocksdb_options_compaction_readahead_size(o, 1u << 20);
     rocksdb_options_set_bytes_per_sync(o, 1u << 20);
     /* RocksDB's memtable is never used. RocksDB must never stall writes, because the node applies
@@ -2056,6 +2064,7 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
         .ingest = rocks_ingest,
         .stats = rocks_stats,
         .disk_bytes = rocks_disk_bytes,
+        .debt_bytes = rocks_debt_bytes,
         .wipe_bytes = rocks_wipe_bytes,
         .plain_bytes = rocks_plain_bytes,
         .range_bytes = rocks_bytes_between,
@@ -2085,12 +2094,15 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
     r->due_of = options->due_of;
     r->fs = rocks_fs_new(r->path, options->keyring, rocks_fatal, r, options->plan);
     r->reserve_bytes = options->small_reserve ? RESERVE_SMALL_BYTES : RESERVE_BYTES;
+    r->file_bytes = ROCKS_FILE_BYTES / (options->scale ? options->scale : 1);
     rocks_options(r, options->cache_bytes);
     /* The default is 4 MiB. The manifest can also grow into the reserve. */
     if (options->small_reserve)
         rocksdb_options_set_manifest_preallocation_size(r->options, 256u << 10);
-    if (options->reclaim_pause_ms)
+    if (options->reclaim_pause_ms) {
         rocksdb_options_set_level0_file_num_compaction_trigger(r->options, LEVEL0_FILES_MAX);
+        rocksdb_options_set_max_bytes_for_level_base(r->options, LEVEL_BYTES_UNLIMITED);
+    }
     r->env_options = rocksdb_envoptions_create();
     r->read_blocking = read_options_new(true);
     r->read_cached = read_options_new(false);

@@ -128,7 +128,7 @@ class DeadFilterFactory : public rocksdb::CompactionFilterFactory
 };
 
 /* The argument of the rocks_compact_files call that is running on this thread. */
-thread_local const rocks_range *thread_cut = nullptr;
+thread_local const rocks_cut *thread_cut = nullptr;
 
 class Partitioner : public rocksdb::SstPartitioner
 {
@@ -148,17 +148,18 @@ class Partitioner : public rocksdb::SstPartitioner
     }
 
   private:
-    const rocks_range *const cut = thread_cut;
+    const rocks_cut *const cut = thread_cut;
 
     bool is_one_file(const Slice &first, const Slice &last) const
     {
-        auto crosses = [&](const rocks_bound &bound) {
-            return first.compare(slice_of(bound)) < 0 && last.compare(slice_of(bound)) >= 0;
+        auto crosses = [&](int i) {
+            Slice key(static_cast<const char *>(cut->key[i]), cut->size[i]);
+            return first.compare(key) < 0 && last.compare(key) >= 0;
         };
         if (first.empty()) return true; /* No key has been written yet. */
         return rocks_key_partition(first.data(), first.size()) ==
                    rocks_key_partition(last.data(), last.size()) &&
-               !(cut && (crosses(cut->lo) || crosses(cut->hi)));
+               !(cut && (crosses(0) || crosses(1)));
     }
 };
 
@@ -310,8 +311,13 @@ bool rocks_raw_bytes(rocksdb_t *db, uint32_t files_max, uint64_t *keys, uint64_t
     return true;
 }
 
+uint64_t rocks_file_bytes(rocksdb_t *db)
+{
+    return db->rep->GetOptions().target_file_size_base;
+}
+
 bool rocks_compact_files(rocksdb_t *db, const char *const *names, size_t count, int level,
-                         uint64_t file_bytes, const struct rocks_range *cut)
+                         uint64_t file_bytes, const struct rocks_cut *cut)
 {
     rocksdb::CompactionOptions options;
     options.compression = rocksdb::kDisableCompressionOption; /* Use the store's compression. */

@@ -71,13 +71,20 @@ bool rocks_is_vacant(rocksdb_t *db, const struct rocks_range *range);
  * has more than `files_max` files, or if a read failed. */
 bool rocks_raw_bytes(rocksdb_t *db, uint32_t files_max, uint64_t *keys, uint64_t *values);
 
+/* Returns the target size of an SST. */
+uint64_t rocks_file_bytes(rocksdb_t *db);
+
+struct rocks_cut {
+    const void *key[2];
+    size_t size[2];
+};
 /* Merges the `count` SSTs in `names` (as rocksdb_livefiles_name returns them) into files of about
  * `file_bytes` in `level`, on the calling thread. If `cut` is not NULL, no new file crosses one of
- * its bounds. RocksDB adds any other files that must take part to keep the versions of each key in
+ * its keys. RocksDB adds any other files that must take part to keep the versions of each key in
  * order. Returns false, and leaves the store unchanged, if a file is gone or is being compacted, or
  * if the merge failed. */
 bool rocks_compact_files(rocksdb_t *db, const char *const *names, size_t count, int level,
-                         uint64_t file_bytes, const struct rocks_range *cut);
+                         uint64_t file_bytes, const struct rocks_cut *cut);
 /* Estimates the fraction of an SST that rocks_prune_file would free. Reads the whole file. Returns
  * 0 if a read failed. Compactions must be paused. */
 double rocks_prunable_share(rocksdb_t *db, struct rocks_dead *dead, const char *name, int level);

@@ -4,16 +4,21 @@
  * levels therefore take flushes at no cost, and only later flushes collect in level 0. RocksDB's
  * own compaction would merge those into level 1 again and again. This module instead merges level 0
  * and the levels of similar size below it in one pass, into the deepest level that is then free.
- * The levels above are empty afterwards. This is size-tiered compaction, with a limit on the size
- * of one merge (docs/internals/storage.md).
+ * The levels above are empty afterwards. This is size-tiered compaction
+ * (docs/internals/storage.md).
  *
- * The store remains an ordinary leveled RocksDB database. RocksDB still compacts levels that exceed
- * their target size, and level 0 if these merges fall behind.
+ * A merge of more than ROCKS_MERGE_SIZE_FILES full files is a *long merge*. It runs in pieces of
+ * that size, in the order of the keys, so it needs little disk space and does not delay the merges
+ * of level 0. It keeps no state on disk.
+ *
+ * The store remains an ordinary leveled RocksDB database. RocksDB itself compacts only level 0, if
+ * these merges fall behind.
  *
  * Threading: any thread. The functions that take a database block until the files are written. */
 #ifndef SYNOD_STORE_ROCKS_MERGE_H
 #define SYNOD_STORE_ROCKS_MERGE_H
 
+#include "base/buf.h"
 #include "store/rocks_calls.h"
 #include "store/rocks_fs.h"
 
@@ -22,15 +27,16 @@
 #include <stdint.h>
 
 #define ROCKS_LEVELS     7           /* Existing stores have this many. */
-#define ROCKS_FILE_BYTES (64u << 20) /* Target size of an SST. */
+#define ROCKS_FILE_BYTES (64u << 20) /* Target size of an SST, unless a test scales it. */
 /* A merge starts at this many files in level 0. Most flushes add two: their data and their applied
  * record. A higher number saves writes, but every read searches more files. */
-#define ROCKS_MERGE_FILES     10
-#define ROCKS_MERGE_BYTES_MAX (1ull << 30)
+#define ROCKS_MERGE_FILES      10
+#define ROCKS_MERGE_SIZE_FILES 16
 
 struct rocks_levels {
     uint32_t level0_files;
     uint64_t bytes[ROCKS_LEVELS];
+    uint64_t file_bytes; /* The target size. */
 };
 
 /* Returns the level into which all levels above it should be merged now, or 0 for no merge.
@@ -49,6 +55,28 @@ enum rocks_merge_result {
  * function again for the rest. The smallest merge may use twice the budget, because level 0 only
  * grows while it waits. */
 enum rocks_merge_result rocks_merge_run(rocksdb_t *db, uint64_t budget_bytes);
+
+/* The long merges in progress. Each covers only levels above those of the previous one, apart from
+ * its output. {0} has none. */
+struct rocks_long_merges {
+    struct rocks_long_merge {
+        int top, output;   /* The levels. */
+        struct buf cursor; /* The first key of the next piece. */
+    } running[ROCKS_LEVELS];
+    uint32_t count, turn;
+};
+void rocks_long_merges_deinit(struct rocks_long_merges *m);
+/* Returns the long merge that should begin now, with an output of at most `output_max`. Its `top`
+ * is 0 if there is none. */
+struct rocks_long_merge rocks_merge_choose_long(const struct rocks_levels *levels, int output_max,
+                                                uint64_t budget_bytes);
+/* Does the most urgent step: rocks_merge_run, or else one piece of a long merge. Call it again
+ * after ROCKS_MERGE_DONE. */
+enum rocks_merge_result rocks_merge_step(rocksdb_t *db, struct rocks_long_merges *m,
+                                         uint64_t budget_bytes);
+/* Returns the compaction debt: the bytes by which levels 0 and 1 exceed one merge. A small file of
+ * level 0 counts as a quarter of a full one, because it costs a read as much. */
+uint64_t rocks_merge_debt(rocksdb_t *db);
 
 /* Merges all levels of a range into the last, in one pass that needs disk space only for the live
  * rows. A file in an upper level may span the whole store, and RocksDB would then rewrite all of

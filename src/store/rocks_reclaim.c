@@ -37,12 +37,13 @@
 struct rocks_reclaim {
     struct rocks_reclaim_options options;
     pthread_t thread;
-    struct prng random; /* Used only by the background thread. */
+    struct prng random; /* Used only by the background thread, like the next one. */
+    struct rocks_long_merges long_merges;
 
     pthread_mutex_t lock; /* Protects the fields below. */
     pthread_cond_t wake;
     bool stopping;
-    bool merge_requested;   /* Level 0 may have enough files for a merge. */
+    bool merge_requested;   /* A merge may be due. */
     bool merge_postponed;   /* The last merge could not run, and must be tried again. */
     bool purge_requested;   /* More of the dropped ranges may be removable. */
     bool rewrite_requested; /* The store may have unencrypted or small files to rewrite. */
@@ -252,7 +253,7 @@ static bool prune_file(struct rocks_reclaim *r, const rocksdb_livefiles_t *files
     double share = rocks_prunable_share(o->db, o->dead, name, level);
     double bytes = (1 - share + PRUNE_MARGIN) * (double)rocksdb_livefiles_size(files, file);
     if (share < PRUNE_SHARE_MIN || !o->borrow(o->ctx, (uint64_t)bytes)) return false;
-    bool pruned = rocks_prune_file(o->db, name, level, ROCKS_FILE_BYTES);
+    bool pruned = rocks_prune_file(o->db, name, level, rocks_file_bytes(o->db));
     o->repay(o->ctx);
     return pruned;
 }
@@ -308,17 +309,19 @@ static struct survey survey_run(struct rocks_reclaim *r, bool quiet, bool disk_f
 
 /* ---- the thread ---- */
 
-/* Merges the upper levels if level 0 is full. Called with the lock held, and releases it
+/* Runs one merge or one piece of a long merge. Called with the lock held, and releases it
  * meanwhile. */
 static void merge_step(struct rocks_reclaim *r)
 {
     r->merge_requested = false;
     pthread_mutex_unlock(&r->lock);
     enum rocks_merge_result result =
-        rocks_merge_run(r->options.db, r->options.budget(r->options.ctx));
+        rocks_merge_step(r->options.db, &r->long_merges, r->options.budget(r->options.ctx));
+    uint64_t debt_bytes = rocks_merge_debt(r->options.db);
     pthread_mutex_lock(&r->lock);
+    r->stats.debt_bytes = debt_bytes;
     r->stats.merges += result == ROCKS_MERGE_DONE;
-    r->merge_requested |= result == ROCKS_MERGE_DONE; /* Level 0 may still be full. */
+    r->merge_requested |= result == ROCKS_MERGE_DONE;
     r->merge_postponed = result == ROCKS_MERGE_POSTPONED;
 }
 
@@ -421,6 +424,8 @@ static void *thread_run(void *ctx)
             if (r->merge_requested) merge_step(r);
         } else if (r->merge_requested) {
             merge_step(r);
+            /* A long merge must not hold up an erasure. */
+            if (!r->stopping && clock_ms(CLOCK_MONOTONIC) >= r->erase_at_ms) erase_step(r);
         } else if (clock_ms(CLOCK_MONOTONIC) >= r->erase_at_ms) {
             erase_step(r);
         } else if (r->rewrite_requested) {
@@ -439,6 +444,7 @@ static void *thread_run(void *ctx)
 
 static void reclaim_free(struct rocks_reclaim *r)
 {
+    rocks_long_merges_deinit(&r->long_merges);
     pthread_cond_destroy(&r->wake);
     pthread_mutex_destroy(&r->lock);
     mem_free(r);
@@ -483,7 +489,9 @@ void rocks_reclaim_stop(struct rocks_reclaim *r)
 void rocks_reclaim_note_ingest(struct rocks_reclaim *r)
 {
     if (!r) return;
+    uint64_t debt_bytes = rocks_merge_debt(r->options.db);
     pthread_mutex_lock(&r->lock);
+    r->stats.debt_bytes = debt_bytes;
     r->ingested_ms = clock_ms(CLOCK_MONOTONIC);
     r->merge_requested = r->survey_requested = r->rewrite_requested = true;
     pthread_cond_signal(&r->wake);

@@ -60,7 +60,8 @@ struct rocks_reclaim_options {
 
 struct rocks_reclaim_stats {
     uint64_t surveys, compactions;
-    uint64_t merges; /* Completed merges of the upper levels (rocks_merge.h). */
+    uint64_t merges;     /* Completed steps of rocks_merge.h. */
+    uint64_t debt_bytes; /* rocks_merge_debt after the last ingestion or merge. */
     /* Estimated bytes of live (not deleted or overwritten) data on disk, from the last background
      * sampling of the store; UINT64_MAX before the first one ends. */
     uint64_t live_bytes;
@@ -72,7 +73,7 @@ struct rocks_reclaim *rocks_reclaim_start(const struct rocks_reclaim_options *op
  * rocksdb_cancel_all_background_work was called first. This function and those below accept a NULL
  * `r`. */
 void rocks_reclaim_stop(struct rocks_reclaim *r);
-void rocks_reclaim_note_ingest(struct rocks_reclaim *r);
+void rocks_reclaim_note_ingest(struct rocks_reclaim *r); /* May block. */
 /* Call when a range has been dropped, or when its rows may have lost their last reader. */
 void rocks_reclaim_note_garbage(struct rocks_reclaim *r);
 void rocks_reclaim_note_erasure(struct rocks_reclaim *r); /* Call when one has been restarted. */

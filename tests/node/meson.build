@@ -66,6 +66,7 @@ unit_files = [
   'test_offload_queue.c',
   'test_outage.c',
   'test_overload.c',
+  'test_pace.c',
   'test_partial.c',
   'test_pipeline_order.c',
   'test_prefetch.c',

@@ -437,6 +437,21 @@ REMEDY(DISK_FILLING, the_forecast_ends_where_writes_are_rejected)
     world_disk(r->c->w, 0)->capacity += 100000 * MB;
 }
 
+REMEDY(COMPACTION_DEBT, a_compaction_debt_is_paid_after_a_bulk_load)
+{
+    static struct engine_ops ops;
+    remedy_start(r, 1);
+    struct engine *e = r->c->member[0].config.engine;
+    ops = *e->ops;
+    ops.debt_bytes = two_gigabytes;
+    e->ops = &ops;
+    remedy_await(r, 30);
+    assert_non_null(strstr(r->text, "writes are limited to 5."));
+    remedy_follow(r, "Wait for the end of a bulk load");
+    ops.debt_bytes = NULL;
+    expect_ok(r);
+}
+
 REMEDY(SLOW_SYNC, a_slow_disk_is_relieved)
 {
     if (!command_named("synod|history")) skip();

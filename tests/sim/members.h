@@ -44,6 +44,7 @@ struct faulty_engine {
     /* Probability, in parts per million, that flushing a memtable to the storage engine fails
      * because the simulated disk is full. */
     uint32_t full_ppm;
+    uint64_t debt_bytes; /* for engine_ops.debt_bytes */
     /* Probability, in parts per million, that flushing a memtable to the storage engine fails with
      * an injected I/O error, which makes the node exit. The value survives reopening the engine. */
     uint32_t fail_ppm;

@@ -21,6 +21,7 @@ struct store {
     char dir[64];
     struct engine *engine;
     struct rocks_fs_plan *plan;
+    uint32_t scale;
 };
 
 /* Reopens the engine. A `pause_ms` of 0 disables the background thread. */
@@ -28,10 +29,12 @@ static void store_reopen(struct store *s, uint32_t pause_ms)
 {
     char error[256];
     if (s->engine) engine_close(s->engine);
-    s->engine = engine_rocks_open(
-        &(struct engine_rocks_options){
-            .path = s->dir, .cache_bytes = 8u << 20, .reclaim_pause_ms = pause_ms, .plan = s->plan},
-        error, sizeof error);
+    s->engine = engine_rocks_open(&(struct engine_rocks_options){.path = s->dir,
+                                                                 .cache_bytes = 8u << 20,
+                                                                 .reclaim_pause_ms = pause_ms,
+                                                                 .plan = s->plan,
+                                                                 .scale = s->scale},
+                                  error, sizeof error);
     if (!s->engine) fail_msg("%s", error);
 }
 
@@ -217,7 +220,7 @@ TEST(a_compaction_waits_until_the_disk_has_space_for_the_live_rows)
 
 static int choose(uint64_t budget_mb, const uint64_t level_mb[ROCKS_LEVELS])
 {
-    struct rocks_levels levels = {.level0_files = ROCKS_MERGE_FILES};
+    struct rocks_levels levels = {ROCKS_MERGE_FILES, .file_bytes = ROCKS_FILE_BYTES};
     for (int i = 0; i < ROCKS_LEVELS; i++) levels.bytes[i] = level_mb[i] * MB;
     return rocks_merge_choose(&levels, budget_mb * MB);
 }
@@ -239,6 +242,28 @@ TEST(a_merge_is_limited_by_its_maximum_size_and_by_the_free_disk_space)
     assert_int_equal(CHOOSE(1000, 100, 100, 200, 400, 800, 1600), 2);
     assert_int_equal(CHOOSE(200, 100, 100, 200, 400, 800, 1600), 1);
     assert_int_equal(CHOOSE(199, 100, 100, 200, 400, 800, 1600), 0);
+}
+
+/* Returns the top level and the output as two digits. */
+static int choose_long(int output_max, const uint64_t level_mb[ROCKS_LEVELS])
+{
+    struct rocks_levels levels = {.file_bytes = ROCKS_FILE_BYTES};
+    for (int i = 0; i < ROCKS_LEVELS; i++) levels.bytes[i] = level_mb[i] * MB;
+    struct rocks_long_merge m = rocks_merge_choose_long(&levels, output_max, UINT64_MAX);
+    return 10 * m.top + m.output;
+}
+#define CHOOSE_LONG(output_max, ...) choose_long(output_max, (uint64_t[ROCKS_LEVELS]){__VA_ARGS__})
+
+TEST(a_long_merge_takes_large_levels_of_similar_size_above_the_running_one)
+{
+    assert_int_equal(CHOOSE_LONG(6, 0, 0, 0, 0, 0, 400, 400), 0);
+    assert_int_equal(CHOOSE_LONG(6, 0, 0, 0, 0, 800, 800, 9000), 45);
+    assert_int_equal(CHOOSE_LONG(6, 0, 100, 2000, 2000, 4000, 0, 8000), 26);
+    assert_int_equal(CHOOSE_LONG(4, 0, 100, 2000, 2000, 4000, 0, 8000), 24);
+    assert_int_equal(CHOOSE_LONG(2, 0, 100, 2000, 2000, 4000, 0, 8000), 0);
+    assert_int_equal(CHOOSE_LONG(6, 0, 0, 0, 0, 0, 400000, 500000), 56);
+    assert_int_equal(CHOOSE_LONG(6, 0, 0, 0, 0, 0, 4000, 5000), 0);
+    assert_int_equal(CHOOSE_LONG(6, 300, 900, 9000, 90000), 12);
 }
 
 static uint64_t process_written_bytes(void)
@@ -285,6 +310,73 @@ TEST(overlapping_flushes_are_rewritten_less_than_twice_and_open_with_default_com
     assert_in_range(process_written_bytes() - before, data, 3 * data);
     store_reopen(&s, 0);
     assert_rows_exist(&s, FLUSHES * FLUSH_ROWS);
+    store_deinit(&s);
+}
+
+/* A source of every `step`-th key, which all begin with more bytes than a struct rocks_bound has.
+ * Each row is put with the number of its batch, or deleted, and `model` records that. */
+#define LONG_KEYS 40000
+struct long_rows {
+    unsigned next, step;
+    uint64_t batch, *model;
+    struct prng *random;
+    char key[64];
+    uint64_t value[32];
+};
+
+static struct bytes long_key(char key[64], unsigned number)
+{
+    (void)snprintf(key, 64, "{a-tenant-with-a-name-of-more-than-32-bytes}:%07u", number);
+    return bytes_str(key);
+}
+
+static bool long_rows_next(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
+{
+    struct long_rows *r = ctx;
+    if ((r->next += 1 + (unsigned)(prng_u64(r->random) % r->step)) >= LONG_KEYS) return false;
+    for (size_t i = 0; i < sizeof r->value / 8; i++) r->value[i] = prng_u64(r->random);
+    *deleted = r->value[0] % 16 == 0;
+    r->model[r->next] = r->value[0] = *deleted ? 0 : r->batch;
+    *key = long_key(r->key, r->next);
+    *value = *deleted ? (struct bytes){0} : bytes_of(r->value, sizeof r->value);
+    return true;
+}
+
+static void assert_long_rows(struct store *s, const uint64_t model[LONG_KEYS])
+{
+    SCOPED_BUF value = {0};
+    char key[64];
+    for (unsigned i = 0; i < LONG_KEYS; i++) {
+        assert_int_equal(engine_get(s->engine, long_key(key, i), true, &value),
+                         model[i] ? ENGINE_FOUND : ENGINE_ABSENT);
+        if (model[i]) assert_memory_equal(value.data, &model[i], sizeof *model);
+    }
+}
+
+/* A merge has 1 MiB at this scale, so the 11 MB emulate 11 GB. */
+TEST(long_merges_keep_the_newest_rows_across_restarts_and_leave_no_debt, CI)
+{
+    enum { FLUSHES = 240, FLUSH_ROWS = 160 };
+    static uint64_t model[LONG_KEYS];
+    struct store s;
+    struct prng random;
+    prng_init(&random, 1);
+    store_init(&s);
+    s.scale = 1024;
+    for (uint64_t batch = 1; batch <= FLUSHES; batch++) {
+        if (batch % 70 == 1) store_reopen(&s, NO_SURVEYS_MS);
+        struct long_rows rows = {0, 2 * LONG_KEYS / FLUSH_ROWS, batch, model, &random};
+        assert_int_equal(engine_ingest(s.engine, &(struct engine_source){long_rows_next, &rows}),
+                         0);
+        await_merged(&s);
+    }
+    for (int i = 0; i < POLLS_MAX && stat_of(&s, "engine_compaction_pending_bytes"); i++)
+        usleep(10000);
+    assert_int_equal(stat_of(&s, "engine_compaction_pending_bytes"), 0);
+    assert_long_rows(&s, model);
+    s.scale = 0;
+    store_reopen(&s, 0);
+    assert_long_rows(&s, model);
     store_deinit(&s);
 }
 

@@ -368,6 +368,9 @@ static void add_tuning_options(struct buf *all, struct server_options *o, struct
         {"slow-timers", OPTION_NUMBER, &o->slow_timers, 1, 5, .value = "N", .rare = true,
          .help = "For tests only: multiply the lease, the election timeout and the heartbeat "
                  "interval by N. Reads may be stale unless all nodes have the same N. Default: 1."},
+        {"store-scale", OPTION_NUMBER, &o->store_scale, 1, 1024, .value = "N", .rare = true,
+         .help = "For tests only: divide the sizes of memtables, files and merges by N, to emulate "
+                 "N times as much data. Default: 1."},
         {"config", OPTION_TEXT, .value = "FILE",
          .help = "Read options from this file, as one \"name value\" per line without the dashes. "
                  "The command line overrides the file. Default: none."},

@@ -98,6 +98,7 @@ struct server_options {
     enum log_level log_level; /* Less severe lines are not written. */
     enum log_format log_format;
     uint64_t slow_timers;      /* A factor for tests with many processes, or 0. */
+    uint64_t store_scale;      /* A divisor for tests of large stores, or 0. */
     const char *command_fault; /* A bug to inject for tests (cli/server/bugs.h), or NULL. */
     const char *fault;         /* A disk fault to inject for tests (host/host.h), or NULL. */
     const char *password, *secret_file, *other_secret_file, *users_file, *audit_file,

@@ -534,6 +534,7 @@ static bool open_host_and_engine(struct server *s, const struct server_options *
                                        .due_of = sweep_row_due_ms,
                                        .small_reserve = memory < NODE_SMALL_BUDGET,
                                        .reclaim_pause_ms = 2000,
+                                       .scale = (uint32_t)o->store_scale,
                                        .fatal = fatal},
         error, error_size);
     return s->engine != NULL;
@@ -619,6 +620,7 @@ static bool server_open(struct server *s, struct server_options *o, char *error,
     initial_cluster_join(o, s->initial_cluster, sizeof s->initial_cluster);
     const char *peers = o->initial_count ? s->initial_cluster : NULL;
     struct node_config config = {
+        .memtable_bytes = o->store_scale ? (size_t)(NODE_MEMTABLE_BYTES / o->store_scale) : 0,
         .listen = o->listen,
         .peer = o->peer,
         .address = {.moved_from = o->moved_from,

@@ -17,7 +17,14 @@
 #define DELETE_ALLOWANCE_DIVISOR   4            /* of the memtables' limit */
 #define DELETE_ALLOWANCE_MIN       (1u << 20)
 #define STALL_MARGIN_DIVISOR       8 /* writes wait 1/8 of the budget before rejections begin */
-#define FLUSHES_MAX                2 /* The pool has three threads. */
+/* With any compaction debt, a node applies at most PACE_BYTES_MAX per second. That rate halves with
+ * each PACE_HALVING_BYTES of debt. */
+#define PACE_BYTES_MAX     (64u << 20)
+#define PACE_BYTES_MIN     (1u << 20)
+#define PACE_HALVING_BYTES (512u << 20)
+#define PACE_LEAD_MAX      (1000 * MS) /* the longest pause after a large write */
+#define PACE_FOLLOWER_LEAD (250 * MS)  /* beyond it, the entries of other leaders wait too */
+#define FLUSHES_MAX        2           /* The pool has three threads. */
 /* On a full disk, each group may flush a small memtable once, plus SMALL_FLUSH_BURST flushes for
  * the node. That allowance refills by one flush per SMALL_FLUSH_EVERY. */
 #define SMALL_FLUSH_BYTES (256u << 10)
@@ -115,6 +122,26 @@ static bool must_stall(struct node *n, size_t total)
            !budget_has(n, n->config.budget_bytes / STALL_MARGIN_DIVISOR);
 }
 
+uint64_t flush_pace_bytes(uint64_t debt_bytes)
+{
+    uint64_t rate = PACE_BYTES_MAX >> u64_min(debt_bytes / PACE_HALVING_BYTES, 31);
+    rate -= rate / 2 * (debt_bytes % PACE_HALVING_BYTES) / PACE_HALVING_BYTES;
+    return u64_max(rate, PACE_BYTES_MIN);
+}
+
+/* Charges the bytes that were applied since the last check. On a full disk, only deletes can reduce
+ * the debt, so they must not wait. */
+static void update_pace(struct node *n, uint64_t applied_bytes)
+{
+    struct flush_state *f = &n->storage.flush;
+    struct engine *e = n->config.engine;
+    f->debt_bytes = e && e->ops->debt_bytes && !n->wal_status.full ? e->ops->debt_bytes(e) : 0;
+    uint64_t cost =
+        u64_min(applied_bytes, UINT32_MAX) * 1000 * MS / flush_pace_bytes(f->debt_bytes);
+    uint64_t until = u64_max(f->paced_until + CHECK_INTERVAL, n->now) - CHECK_INTERVAL + cost;
+    f->paced_until = f->debt_bytes ? u64_min(until, n->now + PACE_LEAD_MAX) : 0;
+}
+
 /* A catch-up waits before the node's own writes do. The entries of other leaders are ignored only
  * well after that point, so that a follower that is as fast as its leader ignores none. */
 static void update_follower_stalls(struct node *n, size_t total, bool failing)
@@ -123,6 +150,7 @@ static void update_follower_stalls(struct node *n, size_t total, bool failing)
     size_t most = MEMTABLE_STALL_FACTOR * n->config.memtable_bytes;
     f->catch_up_stall = f->write_stall || (!failing && total > most / 2);
     f->entry_stall = f->write_stall && (total > most + most / 4 || !budget_available(n));
+    f->entry_stall |= f->paced_until > n->now + PACE_FOLLOWER_LEAD;
 }
 
 void groups_resume_fetches(struct node *n)
@@ -160,7 +188,7 @@ static void update_stalls(struct node *n, size_t total)
     if (allowance < DELETE_ALLOWANCE_MIN) allowance = DELETE_ALLOWANCE_MIN;
     bool failing = flushes_find_disk_full(n);
     if (!failing || total < f->exempt_bytes) f->exempt_bytes = total;
-    bool writes = !failing && must_stall(n, total);
+    bool writes = (!failing && must_stall(n, total)) || f->paced_until > n->now;
     bool deletes = f->memtables_over_limit && total > f->exempt_bytes + allowance;
     bool wakes = (f->write_stall && !writes) || f->delete_stall != deletes;
     f->write_stall = writes;
@@ -178,6 +206,7 @@ static bool is_check_urgent(const struct node *n)
     uint64_t margin = n->config.budget_bytes / STALL_MARGIN_DIVISOR;
     uint32_t oldest;
     if (applied && !n->wal_status.full && wal_pressure(n->wal, &oldest)) return true;
+    if (applied && n->storage.flush.debt_bytes) return true;
     return n->storage.flush.catch_up_stall || (margin && applied > margin / 8) ||
            applied > n->config.memtable_bytes / 2;
 }
@@ -205,11 +234,12 @@ void groups_flush_tick(struct node *n)
     bool flushing = false;
     if (n->replicas.applied_bytes == n->storage.flush.applied_bytes_at_check &&
         !n->storage.flush.memtables_over_limit && !n->storage.flush.delete_stall &&
-        !n->wal_status.full && !wal_pressure(n->wal, &oldest) &&
+        !n->storage.flush.write_stall && !n->wal_status.full && !wal_pressure(n->wal, &oldest) &&
         n->now < n->storage.flush.check_at + IDLE_CHECK_INTERVAL)
         return; /* nothing was applied, and no work is pending */
     if (is_check_urgent(n)) n->storage.flush.check_at = n->now;
     if (!node_every(n, &n->storage.flush.check_at, CHECK_INTERVAL)) return;
+    update_pace(n, n->replicas.applied_bytes - n->storage.flush.applied_bytes_at_check);
     n->storage.flush.applied_bytes_at_check = n->replicas.applied_bytes;
     for (uint32_t i = 0; i < n->group_count; i++) {
         struct group *g = n->group[i];

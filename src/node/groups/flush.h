@@ -1,4 +1,4 @@
-/* The disk space that flush.c reserves. Threading: event loop only. */
+/* The disk space that flush.c reserves, and its pace of writes. Threading: event loop only. */
 #ifndef SYNOD_NODE_GROUPS_FLUSH_H
 #define SYNOD_NODE_GROUPS_FLUSH_H
 
@@ -7,5 +7,7 @@
 /* Returns the disk space that the node keeps free for compactions, given the size of its memtables.
  */
 uint64_t flush_compaction_reserve_bytes(const struct node *n, uint64_t memtable_bytes);
+/* Returns the bytes per second that a node applies while it has this compaction debt. */
+uint64_t flush_pace_bytes(uint64_t debt_bytes);
 
 #endif

@@ -228,7 +228,8 @@ const struct info_field info_fields[] = {
      "SST files in level 0. A growing number means that compaction is falling behind."},
     {"engine_compactions_running", INFO_GAUGE, INFO_NO_UNIT, "Compactions in progress."},
     {"engine_compaction_pending_bytes", INFO_GAUGE, INFO_BYTES,
-     "RocksDB's estimate of the data that compaction still has to rewrite."},
+     "The compaction debt: flushed data that waits for a merge, beyond the usual 1 GiB. While it "
+     "is above 0, the node slows writes down."},
     {"engine_background_errors", INFO_COUNTER, INFO_NO_UNIT,
      "Errors in RocksDB's background work."},
     {"engine_live_data_bytes", INFO_GAUGE, INFO_BYTES,

@@ -24,8 +24,8 @@ static bool node_is_degraded(struct sim *s, const struct member *m)
 {
     const struct world_disk *d = world_disk(s->w, m->host);
     return d->stalled || d->taken || d->error_ppm || d->write_ns != s->write_ns ||
-           m->engine.full_ppm || m->engine.fail_ppm || node_wants_restart(m->node) ||
-           m->store_corrupt || world_cpu(s->w, m->host)->stall_ppm;
+           m->engine.full_ppm || m->engine.debt_bytes || m->engine.fail_ppm ||
+           node_wants_restart(m->node) || m->store_corrupt || world_cpu(s->w, m->host)->stall_ppm;
 }
 
 static bool node_is_running(struct sim *s, const struct member *m)

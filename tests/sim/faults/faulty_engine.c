@@ -166,6 +166,11 @@ static uint64_t faulty_engine_disk_bytes(struct engine *e)
     return faulty_engine_of(e)->inner->ops->disk_bytes(faulty_engine_of(e)->inner);
 }
 
+static uint64_t faulty_engine_debt_bytes(struct engine *e)
+{
+    return faulty_engine_of(e)->debt_bytes;
+}
+
 static uint64_t faulty_engine_range_bytes(struct engine *e, struct bytes lo, struct bytes hi)
 {
     return faulty_engine_of(e)->inner->ops->range_bytes(faulty_engine_of(e)->inner, lo, hi);
@@ -199,6 +204,7 @@ static const struct engine_ops faulty_engine_ops = {
     .ingest = faulty_engine_ingest,
     .stats = faulty_engine_stats,
     .disk_bytes = faulty_engine_disk_bytes,
+    .debt_bytes = faulty_engine_debt_bytes,
     .range_bytes = faulty_engine_range_bytes,
     .class_slots = faulty_engine_class_slots,
     .due_times = faulty_engine_due_times,

@@ -598,6 +598,19 @@ static void inject_ingest_full(struct nemesis *n)
     nemesis_after(n, duration(n), ingest_ends, m->host, 0, 0);
 }
 
+static void debt_ends(struct task *t)
+{
+    t->n->s->member[t->a].engine.debt_bytes = 0;
+}
+
+static void inject_compaction_debt(struct nemesis *n)
+{
+    struct member *m = any_up(n);
+    if (!m) return;
+    m->engine.debt_bytes = draw(n, 1, 6) << 30;
+    nemesis_after(n, duration(n), debt_ends, m->host, 0, 0);
+}
+
 static void inject_store_error(struct nemesis *n)
 {
     struct member *m = any_up(n);
@@ -833,6 +846,8 @@ static const struct fault_kind kinds[FAULTS] = {
     [FAULT_DISK_ERROR] = {"disk-error", FAMILY_DISK, 250000, 5000, 1, inject_disk_error},
     [FAULT_DISK_FULL] = {"disk-full", FAMILY_DISK, 200000, 5000, 1, inject_disk_full},
     [FAULT_INGEST_FULL] = {"ingest-full", FAMILY_DISK, 200000, 4000, 1, inject_ingest_full},
+    [FAULT_COMPACTION_DEBT] = {"compaction-debt", FAMILY_DISK, 200000, 4000, 1,
+                               inject_compaction_debt},
     [FAULT_CACHE_MISSES] = {"cache-misses", FAMILY_DISK, 400000, 1500, 1, inject_cache_misses},
     [FAULT_DAMAGE] = {"damage", FAMILY_DISK, 150000, 4000, 3, inject_damage},
     [FAULT_FORMAT] = {"format", FAMILY_DISK, 250000, 4000, 3, inject_format},

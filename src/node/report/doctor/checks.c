@@ -4,6 +4,7 @@
 #include "base/array.h"
 #include "base/quantity.h"
 #include "node/core/settings.h"
+#include "node/groups/flush.h"
 
 #include <jansson.h>
 
@@ -22,6 +23,8 @@ static void detail_from_info(struct diagnosis *d, const char *field)
 
 /* ---- disk ---- */
 
+#define COMPACTION_DEBT_WARNING_BYTES (1u << 30)
+
 static void check_disk(struct diagnosis *d)
 {
     char size[16], reserved[16];
@@ -35,6 +38,18 @@ static void check_disk(struct diagnosis *d)
         doctor_add(d, doctor_disk_kind(d), SEVERITY_WARNING, d->self,
                    "only %s is free, and writes stop below %s",
                    quantity_size_text(free_bytes, size), quantity_size_text(reserve, reserved));
+}
+
+/* A smaller debt is normal during a bulk load. */
+static void check_compaction(struct diagnosis *d)
+{
+    char debt[16], pace[16];
+    uint64_t bytes = d->node->storage.flush.debt_bytes;
+    if (bytes >= COMPACTION_DEBT_WARNING_BYTES)
+        doctor_add(d, FINDING_COMPACTION_DEBT, SEVERITY_WARNING, d->self,
+                   "compaction is %s behind, so writes are limited to %s per second",
+                   quantity_size_text((int64_t)bytes, debt),
+                   quantity_size_text((int64_t)flush_pace_bytes(bytes), pace));
 }
 
 /* ---- backup ---- */
@@ -250,6 +265,7 @@ static void check_readers(struct diagnosis *d)
 void doctor_check_rest(struct diagnosis *d)
 {
     check_disk(d);
+    check_compaction(d);
     check_backup(d);
     check_erasure(d);
     check_tokens(d, false);

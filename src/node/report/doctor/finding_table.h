@@ -92,6 +92,9 @@
     \
     X(DISK_FULL, DISK, VIEW, FIX_DISK) \
     X(DISK_FILLING, DISK, OWN, FIX_DISK) \
+    X(COMPACTION_DEBT, DISK, OWN, \
+      "Wait for the end of a bulk load. If the load is steady, give the node a faster disk or " \
+      "more CPU time, or add nodes.") \
     X(STANDBY_DISK, DISK, OWN, \
       "Enlarge the disk, or remove other files from it. A standby rejects deletes, and must " \
       "store the primary's earlier writes before it can apply the primary's deletes.") \
