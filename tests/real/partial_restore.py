@@ -126,7 +126,7 @@ def a_restore_of_a_few_keys_reads_only_their_part_of_the_full_backup(env):
             conn.pipeline([("SET", f"filler{i}", os.urandom(64 << 10)) for i in range(at, at + 32)])
         conn.pipeline([("RPUSH", key, *(f"{i:0100}" for i in range(500))) for key in keys])
         requested = conn.do("SYNOD", "BACKUP", "CREATE")
-        until(60, "the full backup is complete", lambda: n.status()["cluster"]["backup"]["last_full_ms"] >= requested)
+        until(60, "the full backup is complete", lambda: int(re.search(rb"backup_last_full_ms:(\d+)", n.do("INFO"))[1]) >= requested)
         conn.pipeline([("RPUSH", key, "from the log") for key in keys])
         ms = moment()
         conn.do("DEL", *keys)
