@@ -112,6 +112,9 @@ struct member {
     bool damaged;       /* the disk was corrupted, erased or rolled back */
     bool rejected;      /* the node has exited because a peer detected the rollback */
     bool store_corrupt; /* part of the store became unreadable; see member_store_is_intact */
+    /* While its store was corrupt without its knowledge, it lacked log that another member needed.
+     */
+    bool has_outdated_others;
     /* The node may exit by itself before its next restart, because a disk failure was injected. */
     bool may_exit;
     bool may_be_removed;  /* the removal of a surplus lane or of a whole machine may include it */

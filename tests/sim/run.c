@@ -5,6 +5,7 @@
 #include "sim/lanes.h"
 
 #include "sim/checkers/commit_log.h"
+#include "sim/checkers/readable_copy.h"
 #include "sim/checkers/serial_history.h"
 #include "sim/checkers/progress.h"
 #include "sim/faults/wrong_clocks.h"
@@ -330,6 +331,8 @@ static void after_iteration(void *ctx, uint32_t host)
 {
     struct sim *s = ctx;
     commit_log_observe_clock(s, host);
+    if (host < s->nodes && s->member[host].state == MEMBER_UP && !world_dead(s->w, host))
+        readable_copy_observe(&s->member[host]);
     if (s->nemesis) nemesis_after_iteration(s->nemesis, host);
 }
 

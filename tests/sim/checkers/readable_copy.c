@@ -1,4 +1,5 @@
 #include "sim/checkers/readable_copy.h"
+#include "node/groups/groups.h"
 #include "shard/key_layout.h"
 #include "shard/metadata.h"
 #include "sim/members.h"
@@ -26,6 +27,34 @@ static void add_row(void *ctx, struct bytes key, struct bytes value, bool is_cor
     }
 }
 
+void readable_copy_observe(struct member *m)
+{
+    m->has_outdated_others &= m->store_corrupt;
+    for (uint32_t i = 0; m->store_corrupt && i < m->node->group_count; i++) {
+        struct group *g = m->node->group[i];
+        if (!g->px || !g->shard || g->rebuild.suspect) continue;
+        uint64_t first = wal_first_readable(m->node->wal, g->id);
+        for (int k = 0; k < g->config.count; k++) {
+            const struct group_peer *gp = group_peer(g, g->config.member[k].node);
+            m->has_outdated_others |=
+                gp && gp->chosen + 1 < (first ? first : g->shard->flushed + 1);
+        }
+    }
+}
+
+/* G37 assumes that the other copy is current. Damage that a node has not noticed cannot keep it
+ * from releasing the log that this copy needs, and then exceeds the fault budget. */
+static bool undo_unnoticed_damage(struct sim *s)
+{
+    for (struct member *m = s->member; m < s->member + s->nodes; m++) {
+        if (!m->has_outdated_others || !engine_mem_is_corrupt(m->disk)) continue;
+        world_log(s->w, m->host, "the corruption is undone: the other copies were outdated");
+        engine_mem_heal(m->disk);
+        return true;
+    }
+    return false;
+}
+
 void readable_copy_check(struct sim *s)
 {
     struct range_set lacking = {0};
@@ -47,7 +76,9 @@ void readable_copy_check(struct sim *s)
     }
     SCOPED_BUF slots = {0};
     shard_put_slots(&lacking, &slots);
-    if (lacking.count)
+    if (lacking.count && undo_unnoticed_damage(s))
+        readable_copy_check(s);
+    else if (lacking.count)
         sim_fail(s, SIM_DIVERGED, "no disk has a readable copy of some keys in the slots %.*s",
                  (int)slots.size, (const char *)slots.data);
     range_set_deinit(&lacking);

@@ -3,8 +3,11 @@
 #ifndef SYNOD_TESTS_SIM_READABLE_COPY_H
 #define SYNOD_TESTS_SIM_READABLE_COPY_H
 
+struct member;
 struct sim;
 
+/* Call after each iteration of a running node's event loop. */
+void readable_copy_observe(struct member *m);
 /* Reads all disks. Does nothing unless a store is damaged. */
 void readable_copy_check(struct sim *s);
 
