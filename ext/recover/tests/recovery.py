@@ -33,10 +33,11 @@ def seeded(env, backup=True, **layout):
     return c
 
 
-def write(node, name, count=100):
+def write(node, name, count=100, replicas=0):
     until(30, "the node accepts writes", lambda: node.do("SET", "ready", 1) == b"OK")
     with node.conn() as k:
         expect(all(k.do("SET", f"{name}:{i}", name) == b"OK" for i in range(count)))
+        expect(not replicas or k.do("WAIT", replicas, 0) >= replicas)
 
 
 def count(node, name, total=100):
@@ -108,11 +109,14 @@ def a_survivor_that_is_older_than_the_backup_loses_nothing_and_is_backed_up_agai
 
 def recovers_writes_that_the_backup_lacks(env, **layout):
     c = seeded(env, **layout)
+    if c.cores > 1:
+        c.await_lanes()
     write(c.nodes[0], "early")
     wait_point(c)
     reconnect = cut_backup(env)
-    write(c.nodes[0], "late")
-    c.expect_equal_digests() if c.cores == 1 else c.execute("WAIT", 2, 0)
+    write(c.nodes[0], "late", replicas=2)
+    if c.cores == 1:
+        c.expect_equal_digests()
     lose(c, *c.nodes[1:])
     refuses(c.nodes[0], "--without-backup")
     reconnect()
