@@ -282,7 +282,8 @@ struct node_config {
     uint64_t budget_bytes;
     uint64_t system_memory_bytes; /* of the machine or the control group; 0: unknown */
     /* Limit on the total size of the node's memtables (in-memory write buffers). Above it, the
-     * largest one is flushed to disk. 0: NODE_MEMTABLE_BYTES. */
+     * largest one is flushed to disk. A large store raises it (groups/flush.h).
+     * 0: NODE_MEMTABLE_BYTES. */
     size_t memtable_bytes;
     size_t cache_bytes; /* value cache; 0: its share of the budget, or 32 MiB without a budget */
     /* Estimated CPU time that a read may use on the event loop before it is offloaded to another

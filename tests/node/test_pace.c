@@ -61,6 +61,25 @@ TEST(the_pace_falls_without_steps_from_64_to_1_mib_per_second)
     assert_int_equal(flush_pace_bytes(UINT64_MAX), MIB);
 }
 
+static uint64_t limit_mib(uint64_t store_mib, uint64_t budget_mib)
+{
+    struct node *n = c.member[0].node;
+    n->config.memtable_bytes = 64 * MIB;
+    n->config.budget_bytes = budget_mib * MIB;
+    n->storage.flush.engine_bytes = store_mib * MIB;
+    return flush_memtable_limit(n) / MIB;
+}
+
+TEST(the_memtables_grow_with_the_store_as_far_as_the_budget_allows)
+{
+    start();
+    assert_int_equal(limit_mib(1000, 16384), 64);
+    assert_int_equal(limit_mib(2048, 16384), 128);
+    assert_int_equal(limit_mib(1000000, 16384), 256);
+    assert_int_equal(limit_mib(1000000, 1600), 100);
+    cluster_deinit(&c);
+}
+
 TEST(a_leader_with_a_debt_writes_at_its_pace_in_short_pauses_until_the_debt_is_paid)
 {
     start();

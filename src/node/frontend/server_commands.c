@@ -5,6 +5,7 @@
 #include "node/frontend/report_hooks.h"
 #include "node/core/settings.h"
 #include "node/frontend/server_commands.h"
+#include "node/groups/flush.h"
 #include "node/groups/repair.h"
 #include "node/cluster/zones.h"
 #include "node/frontend/frontend.h"
@@ -548,7 +549,7 @@ static void local_memory_stats(struct local_context *l)
     reply_bulk_str(l->out, "recent.bytes");
     reply_i64(l->out, (int64_t)memtable_bytes);
     reply_bulk_str(l->out, "recent.limit");
-    reply_i64(l->out, (int64_t)l->n->config.memtable_bytes);
+    reply_i64(l->out, (int64_t)flush_memtable_limit(l->n));
 }
 
 static void local_txn_list(struct local_context *l)

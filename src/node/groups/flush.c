@@ -17,6 +17,10 @@
 #define DELETE_ALLOWANCE_DIVISOR   4            /* of the memtables' limit */
 #define DELETE_ALLOWANCE_MIN       (1u << 20)
 #define STALL_MARGIN_DIVISOR       8 /* writes wait 1/8 of the budget before rejections begin */
+/* Larger flushes save a large store one rewrite of its data. The growth ends at a quarter of the
+ * WAL's quota, because a restart replays the memtables. */
+#define MEMTABLE_STORE_DIVISOR 16
+#define MEMTABLE_GROWTH_MAX    4
 /* With any compaction debt, a node applies at most PACE_BYTES_MAX per second. That rate halves with
  * each PACE_HALVING_BYTES of debt. */
 #define PACE_BYTES_MAX     (64u << 20)
@@ -30,6 +34,15 @@
 #define SMALL_FLUSH_BYTES (256u << 10)
 #define SMALL_FLUSH_BURST 16
 #define SMALL_FLUSH_EVERY (10000 * MS)
+
+size_t flush_memtable_limit(const struct node *n)
+{
+    const struct node_config *c = &n->config;
+    uint64_t bytes = n->storage.flush.engine_bytes / MEMTABLE_STORE_DIVISOR;
+    bytes = u64_min(bytes, c->budget_bytes / (2 * MEMTABLE_STALL_FACTOR));
+    bytes = u64_min(bytes, MEMTABLE_GROWTH_MAX * (uint64_t)c->memtable_bytes);
+    return (size_t)u64_max(bytes, c->memtable_bytes);
+}
 
 uint64_t flush_compaction_reserve_bytes(const struct node *n, uint64_t memtable_bytes)
 {
@@ -117,8 +130,8 @@ static void reclaim_disk_space(struct node *n, struct group *largest)
  * never wait below the memtables' limit, because no flush would end the wait. */
 static bool must_stall(struct node *n, size_t total)
 {
-    if (total > MEMTABLE_STALL_FACTOR * n->config.memtable_bytes) return true;
-    return total > n->config.memtable_bytes &&
+    if (total > MEMTABLE_STALL_FACTOR * flush_memtable_limit(n)) return true;
+    return total > flush_memtable_limit(n) &&
            !budget_has(n, n->config.budget_bytes / STALL_MARGIN_DIVISOR);
 }
 
@@ -147,7 +160,7 @@ static void update_pace(struct node *n, uint64_t applied_bytes)
 static void update_follower_stalls(struct node *n, size_t total, bool failing)
 {
     struct flush_state *f = &n->storage.flush;
-    size_t most = MEMTABLE_STALL_FACTOR * n->config.memtable_bytes;
+    size_t most = MEMTABLE_STALL_FACTOR * flush_memtable_limit(n);
     f->catch_up_stall = f->write_stall || (!failing && total > most / 2);
     f->entry_stall = f->write_stall && (total > most + most / 4 || !budget_available(n));
     f->entry_stall |= f->paced_until > n->now + PACE_FOLLOWER_LEAD;
@@ -184,7 +197,7 @@ static bool flushes_find_disk_full(const struct node *n)
 static void update_stalls(struct node *n, size_t total)
 {
     struct flush_state *f = &n->storage.flush;
-    size_t allowance = n->config.memtable_bytes / DELETE_ALLOWANCE_DIVISOR;
+    size_t allowance = flush_memtable_limit(n) / DELETE_ALLOWANCE_DIVISOR;
     if (allowance < DELETE_ALLOWANCE_MIN) allowance = DELETE_ALLOWANCE_MIN;
     bool failing = flushes_find_disk_full(n);
     if (!failing || total < f->exempt_bytes) f->exempt_bytes = total;
@@ -208,7 +221,7 @@ static bool is_check_urgent(const struct node *n)
     if (applied && !n->wal_status.full && wal_pressure(n->wal, &oldest)) return true;
     if (applied && n->storage.flush.debt_bytes) return true;
     return n->storage.flush.catch_up_stall || (margin && applied > margin / 8) ||
-           applied > n->config.memtable_bytes / 2;
+           applied > flush_memtable_limit(n) / 2;
 }
 
 static bool may_flush_for_wal(const struct group *g)
@@ -250,7 +263,7 @@ void groups_flush_tick(struct node *n)
         if (!largest || layers_memory(g->shard->layers) > layers_memory(largest->shard->layers))
             largest = g;
     }
-    n->storage.flush.memtables_over_limit = total > n->config.memtable_bytes;
+    n->storage.flush.memtables_over_limit = total > flush_memtable_limit(n);
     update_stalls(n, total);
     reserve_disk_space(n, total);
     if (flushing) return; /* one at a time */

@@ -1,6 +1,7 @@
 /* The INFO command. It has the sections and fields that Redis tools read. A field either has a true
  * value or is omitted. */
 #include "node/cluster/zones.h"
+#include "node/groups/flush.h"
 #include "node/core/hosts.h"
 #include "node/core/feature.h"
 #include "node/report/encryption_status.h"
@@ -120,7 +121,7 @@ static void info_memory(struct node *n, struct fields *out)
     fields_u64(out, "used_memory_peak", peak);
     fields_u64(out, "node_memory_budget", n->config.budget_bytes);
     fields_u64(out, "memtable_bytes", memtable_bytes);
-    fields_u64(out, "memtable_limit_bytes", n->config.memtable_bytes);
+    fields_u64(out, "memtable_limit_bytes", flush_memtable_limit(n));
     struct value_cache_stats cache;
     value_cache_stats(n->cache, &cache);
     fields_u64(out, "value_cache_bytes", cache.bytes);
