@@ -716,6 +716,35 @@ TEST(p3_a_member_waits_for_no_undeclared_key)
     cluster_deinit(&r.c);
 }
 
+/* Returns how many requests a pipeline of GETs and EXPIREs of sessions sends to other nodes. */
+static uint64_t renew_sessions(struct cluster *c, struct client *k)
+{
+    SCOPED_BUF lines = {0};
+    uint64_t before = c->member[0].node->stats.forwarded;
+    for (char key = 'a'; key <= 'd'; key++)
+        buf_printf(&lines, "EXPIRE %c 1000\r\nGETRANGE %c 0 1\r\n", key, key);
+    client_send(k, buf_bytes(&lines));
+    for (int i = 0; i < 4; i++) expect_number(k, 1), client_expect(k, "$2\r\n00\r\n");
+    cluster_run(c, 500);
+    return c->member[0].node->stats.forwarded - before;
+}
+
+TEST(a_renewed_session_needs_no_further_round)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    cluster_run(&c, 4000);
+    struct client *k = client_open(&c, 0);
+    for (char key = 'a'; key <= 'd'; key++) {
+        client_sendf(k, "SET %c %0600d", key, 0);
+        client_expect(k, OK);
+    }
+    uint64_t with_one_row = renew_sessions(&c, k);
+    (void)renew_sessions(&c, k);
+    assert_in_range(renew_sessions(&c, k), 1, with_one_row);
+    cluster_deinit(&c);
+}
+
 TEST(p4_the_rows_of_all_members_are_fetched_together, CI)
 {
     enum { HASHES = 100 };

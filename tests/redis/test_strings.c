@@ -661,6 +661,30 @@ TEST(a_small_change_logs_at_most_one_page_after_the_first, CI)
     world_deinit(&w);
 }
 
+TEST(a_session_is_not_logged_again_when_its_expiry_is_renewed)
+{
+    WORLD(w);
+    set_filled(&w, "a", 1, 1000);
+    EXPECT_RUN(&w, "expire a 100", "1"); /* A cached page keeps its single row. */
+    assert_int_equal(world_rows(&w, KEYS_SUB), 0);
+    EXPECT_RUN(&w, "expire a 200", "1");
+    EXPECT_RUN(&w, "expire a 300", "1");
+    assert_in_range(w.view.effects.size, 1, 100);
+    set_filled(&w, "a", 2, 900);
+    EXPECT_RUN(&w, "expire a 400", "1");
+    assert_in_range(w.view.effects.size, 1, 100);
+    EXPECT_RUN(&w, "setrange a 898 ab", "900");
+    EXPECT_RUN(&w, "append a c", "901");
+    EXPECT_RUN(&w, "copy a b", "1");
+    EXPECT_RUN(&w, "setrange b 1100 d", "1101");
+    EXPECT_RUN(&w, "getrange b 898 901", "'abc\\x00'");
+    EXPECT_RUN(&w, "del b", "1");
+    EXPECT_RUN(&w, "set a short keepttl", "OK");
+    assert_int_equal(world_rows(&w, KEYS_SUB), 0);
+    EXPECT_RUN(&w, "ttl a", "400");
+    world_deinit(&w);
+}
+
 TEST(a_small_change_of_a_hyperloglog_or_a_document_logs_few_pages)
 {
     SCOPED_BUF line = {0};

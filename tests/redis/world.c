@@ -582,7 +582,7 @@ void world_check(struct world *w)
         if (object_type_is_bytes(o.type)) {
             keys_sub(&key, o.slot, o.objid, (struct bytes){0});
             size_t pieces = rows_below(w, buf_bytes(&key));
-            assert_true(o.count > STRING_VALUE_PAGE &&
+            assert_true(o.count > (o.paged ? STRING_VALUE_PAGE : STRING_VALUE_RENEWED) &&
                         pieces <= (o.count - 1) / string_value_chunk_bytes(&o) + 1);
             elements += pieces;
             continue;

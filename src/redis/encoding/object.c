@@ -539,7 +539,7 @@ void object_set_expiry(struct view *v, struct object *o, int64_t expire_ms)
     int64_t was_ms = o->expire_ms;
     ASSERT(o->type != OBJECT_NONE);
     notify_record(v, expire_ms < 0 ? EVENT_PERSISTS : EVENT_EXPIRES, o->key);
-    if (object_type_is_bytes(o->type)) string_value_detach(v, o);
+    if (object_type_is_bytes(o->type)) string_value_detach(v, o, expire_ms);
     o->expire_ms = expire_ms;
     put_meta(v, o, o);
     index_expiry(v, o, was_ms, expire_ms);

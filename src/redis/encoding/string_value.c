@@ -22,6 +22,11 @@ static void chunk_key(struct buf *out, const struct object *o, size_t number)
     keys_sub(out, o->slot, o->objid, bytes_of(name, sizeof name));
 }
 
+void string_value_first_row(const struct object *o, struct buf *key)
+{
+    chunk_key(key, o, 0);
+}
+
 static void chunk_put(struct view *v, const struct object *o, size_t number, struct bytes bytes)
 {
     SCOPED_BUF key = {0};
@@ -229,9 +234,11 @@ static bool convert(struct view *v, struct object *o, bool paged)
     return !v->missed;
 }
 
-void string_value_detach(struct view *v, struct object *o)
+void string_value_detach(struct view *v, struct object *o, int64_t expire_ms)
 {
-    if (o->string.size > REWRITTEN_BYTES_MAX && may_convert(v, o) && !object_is_written(v, o))
+    size_t bytes_max =
+        o->expire_ms >= 0 && expire_ms >= 0 ? STRING_VALUE_RENEWED : REWRITTEN_BYTES_MAX;
+    if (o->string.size > bytes_max && may_convert(v, o) && !object_is_written(v, o))
         (void)convert(v, o, false);
 }
 
@@ -275,7 +282,7 @@ static void put_long(struct view *v, const struct object *original, struct objec
 /* A detached string stays so, because SET and EXPIRE often alternate. */
 static bool stays_detached(const struct object *original, uint8_t type, size_t size)
 {
-    return size > REWRITTEN_BYTES_MAX && original->type == type && original->objid &&
+    return size > STRING_VALUE_RENEWED && original->type == type && original->objid &&
            !original->paged && original->count <= STRING_VALUE_CHUNK;
 }
 

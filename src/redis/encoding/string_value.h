@@ -19,6 +19,8 @@
 
 #define STRING_VALUE_CHUNK (64u << 10)
 #define STRING_VALUE_PAGE  1024u
+/* A longer string gets a chunk when its expiry is renewed, as a session's is with each read. */
+#define STRING_VALUE_RENEWED 512u
 #define STRING_VALUE_MAX                                                                           \
     (512u << 20) /* as in Redis; only partial writes can exceed COMMAND_VALUE_MAX */
 
@@ -58,6 +60,8 @@ bool string_value_to_double(struct view *v, const struct object *o, long double 
 /* Computes the stored string's 64-bit XXH3 hash, as the DIGEST command returns it. Returns false if
  * data must first be loaded from disk. */
 bool string_value_digest(struct view *v, const struct object *o, uint64_t *digest);
+/* Sets `key` to the storage key of the first chunk of the long string `o`. */
+void string_value_first_row(const struct object *o, struct buf *key);
 /* Writes `size` bytes of the string, starting at offset `from`, as one bulk string reply. */
 void string_value_reply(struct view *v, const struct object *o, size_t from, size_t size,
                         struct reply *out);
@@ -80,9 +84,9 @@ void string_value_update(struct view *v, const struct object *original, struct b
  * loaded from disk. */
 bool string_value_write(struct view *v, const struct object *original, size_t offset,
                         struct bytes bytes);
-/* Moves a short string of several KiB into a chunk, so that changes of its expiry do not log it
- * again. Call it before such a change. */
-void string_value_detach(struct view *v, struct object *o);
+/* Moves a short string into a chunk if that saves later changes of its expiry from logging much.
+ * Reads then need a second row. Call it before the expiry becomes `expire_ms`, or -1. */
+void string_value_detach(struct view *v, struct object *o, int64_t expire_ms);
 
 /* ---- staged strings: long values that are replicated in chunks before their command runs ---- */
 

@@ -9,6 +9,7 @@
 #include "redis/command/follow.h"
 #include "redis/command/multi.h"
 #include "redis/encoding/collection.h"
+#include "redis/encoding/string_value.h"
 #include "redis/command/idempotency.h"
 #include "redis/command/tables.h"
 #include "ring/slot.h"
@@ -21,8 +22,8 @@
     "ERR malformed internal two-phase commit request from another node; this is a bug in synod"
 #define REPLY_BYTES_MAX (8u << 20) /* stop adding rows at this size; the last one may exceed it */
 #define RECORD_SPARE    4096 /* bytes that a decision writes in addition to the prepared writes */
-/* A batch gets the rows of collections up to this size, until the reply has the second size. */
-#define SMALL_COLLECTION_BYTES (8u << 10)
+/* A batch gets the rows of values up to this size, until the reply has the second size. */
+#define SMALL_VALUE_BYTES      (8u << 10)
 #define LEAVES_REPLY_BYTES_MAX (256u << 10)
 
 /* ---- encoding ---- */
@@ -212,17 +213,27 @@ static void put_row(void *out, struct bytes key, struct bytes value)
     remote_rows_encode_one(key, value, out);
 }
 
-/* Saves a round trip for each level of the trees. The rows are a guess, so none is read from disk.
- */
-static void read_small_collection(struct view *v, struct bytes meta, struct buf *out)
+static void read_small_string(struct view *v, const struct object *o, struct buf *out)
+{
+    SCOPED_BUF key = {0};
+    struct bytes chunk;
+    string_value_first_row(o, &key);
+    if (o->count <= SMALL_VALUE_BYTES && view_peek_source(v, buf_bytes(&key), &chunk) == VIEW_FOUND)
+        put_row(out, buf_bytes(&key), chunk);
+}
+
+/* Saves a round trip for a string's chunk, and for each level of a collection's trees. The rows are
+ * a guess, so none is read from disk. */
+static void read_small_value(struct view *v, struct bytes meta, struct buf *out)
 {
     struct bytes value;
     struct object o;
     struct collection c;
     if (out->size > LEAVES_REPLY_BYTES_MAX || view_get(v, meta, &value) != VIEW_FOUND ||
-        !object_decode(meta, value, &o) || !o.maps || !o.objid || !o.element_bytes ||
-        o.element_bytes + o.count > SMALL_COLLECTION_BYTES)
+        !object_decode(meta, value, &o) || !o.objid)
         return;
+    if (!o.maps) return read_small_string(v, &o, out);
+    if (!o.element_bytes || o.element_bytes + o.count > SMALL_VALUE_BYTES) return;
     collection_open(v, &o, &c);
     for (unsigned i = 0; i < COLLECTION_MAPS; i++)
         counted_map_each_cached_row(&c.map[i], put_row, out);
@@ -248,7 +259,7 @@ static void read_item(void *ctx, struct lock_item item)
     r->failed =
         !remote_rows_encode(r->v, key, (struct bytes){0}, false, TXN_REPLY_ROWS_BYTES, r->out) ||
         !note_lifetime(r->v, key);
-    if (r->wants_leaves && item.mode != LOCK_RECORD) read_small_collection(r->v, key, r->out);
+    if (r->wants_leaves && item.mode != LOCK_RECORD) read_small_value(r->v, key, r->out);
 }
 
 /* Reads the range or row that a LOCK names, and then its further rows. All that are missing are

@@ -109,6 +109,8 @@ static const struct {
     {1, "EVAL for\ti=0,ARGV[1]-1\tdo\tredis.call('HSET',KEYS[1],'f'..i,i)end 1 % 400"},
     /* The events of this script exceed a small BACKLOG at once. */
     {1, "EVAL for\ti=1,4\tdo\tredis.call('SET',KEYS[i],string.rep('x',3000))end 4 # # # #"},
+    /* A session, whose value a later PEXPIRE moves into a chunk. */
+    {1, "EVAL redis.call('SETEX',KEYS[1],1,string.rep('s',600)) 1 #"},
     {5, "HSET % & 3 & ~"},
     {2, "HSETEX % PX ^ FIELDS 2 & 1 & 2"},
     {1, "HPEXPIRE % ^ FIELDS 2 & &"},
