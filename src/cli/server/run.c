@@ -2,6 +2,7 @@
  * signals. */
 #include "backup/target.h"
 #include "base/crash.h"
+#include "base/list.h"
 #include "base/mem.h"
 #include "cli/backup/recover_dir.h"
 #include "cli/backup/restore_dir.h"
@@ -93,6 +94,7 @@ struct server {
     char initial_cluster[SERVER_INITIAL_NODES_MAX *
                          OPTION_ADDRESS_MAX]; /* The node borrows this string while it runs. */
     struct bugs bugs;
+    int statm_fd; /* Stays open, so that the memory budget holds without free descriptors too. */
     uint64_t huge_pages_below_bytes; /* 0 once huge pages are disabled */
     uint64_t huge_pages_check_at;
     uint64_t former_cluster; /* From the host file. */
@@ -198,14 +200,12 @@ static void restart(void *ctx, const char *why)
     fatal(ctx, "this node could not restart itself; start it again manually");
 }
 
-static uint64_t resident_now(void)
+/* Returns 0 without /proc. */
+static uint64_t resident_now(const struct server *s)
 {
-    unsigned long size, pages = 0;
-    FILE *f = fopen("/proc/self/statm", "r");
-    if (!f) return 0;
-    if (fscanf(f, "%lu %lu", &size, &pages) != 2) pages = 0;
-    fclose(f);
-    return (uint64_t)pages * (uint64_t)sysconf(_SC_PAGESIZE);
+    char line[100] = "";
+    const char *pages = pread(s->statm_fd, line, sizeof line - 1, 0) > 0 ? strchr(line, ' ') : NULL;
+    return pages ? strtoull(pages, NULL, 10) * (uint64_t)sysconf(_SC_PAGESIZE) : 0;
 }
 
 /* By default jemalloc returns free runs of 8 MiB to the kernel at once, so the next large value
@@ -229,13 +229,13 @@ static void allocator_tune(void)
 static uint64_t resident(void *ctx, uint64_t enough)
 {
     char purge[32];
-    uint64_t bytes = resident_now();
-    (void)ctx;
+    const struct server *s = LIST_OF(ctx, struct server, security);
+    uint64_t bytes = resident_now(s);
     if (bytes <= enough) return bytes;
     (void)mallctl("thread.tcache.flush", NULL, NULL, NULL, 0);
     snprintf(purge, sizeof purge, "arena.%d.purge", MALLCTL_ARENAS_ALL);
     (void)mallctl(purge, NULL, NULL, NULL, 0);
-    return resident_now();
+    return resident_now(s);
 }
 
 /* Transparent huge pages make large values cheap, but the kernel builds them by refilling pages
@@ -245,7 +245,7 @@ static void limit_huge_pages(struct server *s, uint64_t now)
 {
     if (!s->huge_pages_below_bytes || now < s->huge_pages_check_at) return;
     s->huge_pages_check_at = now + 1000000000; /* one second */
-    if (resident_now() < s->huge_pages_below_bytes) return;
+    if (resident_now(s) < s->huge_pages_below_bytes) return;
     (void)prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0);
     s->huge_pages_below_bytes = 0;
 }
@@ -773,6 +773,7 @@ void server_run(struct server_options *options)
         server_exit(EXIT_FAILED);
     if (is_lane) supervise_lanes(options);
     allocator_tune();
+    s.statm_fd = open("/proc/self/statm", O_RDONLY | O_CLOEXEC);
     int status = security_init(&s.security);
     if (status == EXIT_DONE) status = open_backup_store(&s, options);
     if (status == EXIT_DONE && !is_lane) status = redis_files_open(options, log_line);
