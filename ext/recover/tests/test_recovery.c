@@ -299,6 +299,23 @@ TEST(a_transaction_of_which_the_survivor_has_a_part_ends_the_recovered_history, 
     assert_true(cuts >= 4);
 }
 
+/* No other transaction ends the history earlier. Slow disks keep the steps apart. */
+TEST(a_lone_transaction_is_whole_whichever_of_its_steps_the_survivor_has_missed)
+{
+    for (uint32_t i = 0; i < 32; i++) {
+        struct bank *b = bank_open(1, 3, 3, false, 1u << 20);
+        for (uint32_t node = 0; node < 3; node++)
+            world_disk(b->c.w, node)->write_ns = 4 * MILLISECOND;
+        b->transfer[b->count++] = (struct transfer){0, 1 + i / 16};
+        client_sendf(b->teller[1].client, TRANSFER, 0u, 1 + i / 16, 0u);
+        cluster_run(&b->c, 1 + i % 16 / 2 * 3);
+        world_block(b->c.w, 1 + i % 2, 0, true);
+        cluster_run(&b->c, 100);
+        destroy(b, 1);
+        assert_true(recover(b).is_possible);
+    }
+}
+
 TEST(nothing_is_proved_if_the_partial_transactions_have_left_the_log)
 {
     struct bank *b = cut_one_link(1, 128u << 10);
