@@ -898,6 +898,7 @@ def options_parse(description):
     parser.add_argument("--output", default=".", help="the directory for the charts and reports of soak.py")
     parser.add_argument("--record", metavar="COMMIT", help="add the run of soak.py to tests/fault-runs.tsv; COMMIT is that of SYNOD")
     parser.add_argument("--gb", type=float, default=5, help="the data of each node in large_data.py")
+    parser.add_argument("--store-scale", type=int, help="makes large_data.py emulate this many times as much data")
     parser.add_argument("--only", help="run only the scenarios whose name contains this text, or the one with this name")
     parser.add_argument("--keep", action="store_true", help="keep the directories of failed scenarios")
     parser.add_argument("--seed", type=int, default=os.environ.get("SYNOD_TEST_SEED"),

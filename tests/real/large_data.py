@@ -5,10 +5,14 @@ Each node has 256 MiB of memory and 5 GB of mixed types, with encryption and a b
 writes throughout, and checks its acknowledged writes after each step. Each step prints what it has
 cost. At the end, the suite fails if a cost has exceeded its limit.
 
-Usage: large_data.py SYNOD [--gb GB]
+Usage: large_data.py SYNOD [--gb GB] [--store-scale N]
+
+With `--gb 1 --store-scale 1024`, each node has as many files as with a terabyte. Tiny files take
+long to write, so only the last twentieth of the data is loaded at that scale.
 """
 import contextlib
 import os
+import pathlib
 import random
 import shutil
 import signal
@@ -31,6 +35,7 @@ MEMORY_RATIO_MAX = 1.2  # peak memory, relative to the budget
 LOOP_STEP_MS_MAX = 50  # CPU time
 CATCH_UP_RATIO_MAX = 1.5  # bytes sent to a node that was away, relative to the log that it missed
 GIVING_DISK_RATIO_MAX = 1.3  # peak disk of a node that gives replicas away, relative to before
+ERASE_RATIO_MAX = 3  # bytes written, with those of a full backup, relative to the nodes' files
 IDLE_READ_MB_MAX = 100  # in 3 s; scrubbing and the backup's check read less
 FLUSH_CPU_RATIO_MAX = 0.2  # FLUSHALL, relative to loading the data
 
@@ -163,7 +168,7 @@ class Suite:
         self.env, self.batches = env, round(env.options.gb * 1000)
         self.key = ["--encryption-key-file", f"{env.dir}/master.key"]
         run([env.synod, "key", "generate", self.key[1]], check=True)
-        self.target = f"{env.dir}/backup"
+        self.target, self.scale = f"{env.dir}/backup", []
         self.c = self.new_cluster(spares=1)
         self.client, self.errors, self.failures = None, {}, []
         self.loop_step = (0, "")
@@ -175,7 +180,7 @@ class Suite:
         return c
 
     def options(self):
-        return ["--memory", f"{MEMORY_MIB}mb", "--backup-target", self.target, *self.key]
+        return ["--memory", f"{MEMORY_MIB}mb", "--backup-target", self.target, *self.key, *self.scale]
 
     def running(self):
         return [n for n in self.c.nodes if n.alive()]
@@ -261,11 +266,25 @@ class Suite:
 
 # ---- the steps ----
 
-def load(s):
+def load(s, numbers):
     with s.step("load") as meter:
-        write_all(s.c.nodes[0], map(batch_of, range(s.batches)), s.errors)
+        write_all(s.c.nodes[0], map(batch_of, numbers), s.errors)
         s.await_quiet()
     return meter.total(0)
+
+
+def load_at_scale(s, scale):
+    """An erasure rewrites the data as small files."""
+    first = s.batches * 19 // 20
+    cpu_seconds = load(s, range(first))
+    s.scale = ["--store-scale", str(scale)]
+    for n in s.c.nodes:
+        n.extra = s.options()
+    restart(s)
+    erase(s)
+    cpu_seconds += load(s, range(first, s.batches))
+    print(f"#   files of a node: {len(os.listdir(f'{s.c.nodes[0].dir}/engine'))}", flush=True)
+    return cpu_seconds
 
 
 def restart(s):
@@ -300,8 +319,8 @@ def pause(s):
 
 
 def be_absent(s):
-    """A killed node misses writes of a quarter of the data, to few keys."""
-    away, count = s.c.nodes[2], s.batches * 24 // 100
+    """A killed node misses writes of a quarter of the data, or of 2 % at a scale, to few keys."""
+    away, count = s.c.nodes[2], s.batches * (2 if s.scale else 24) // 100
     with s.step("absence"):
         s.note_loop_step(away)
         away.kill()
@@ -310,11 +329,37 @@ def be_absent(s):
         s.c.wait_ready([away.start()], seconds=300)
         s.await_caught_up(away)
         sent = sent_to_peers(s, away) - before
-    s.limit("bytes sent to the node, relative to the log that it missed", sent / (count * MB), CATCH_UP_RATIO_MAX)
+    if not s.scale:  # Messages are not scaled, so one of them can exceed the memtables and be ignored.
+        s.limit("bytes sent to the node, relative to the log that it missed", sent / (count * MB), CATCH_UP_RATIO_MAX)
 
 
 def sent_to_peers(s, without=None):
     return sum(int(fields["catchup_log_bytes"]) + int(fields["catchup_snapshot_bytes"]) for fields in (info(n) for n in s.running() if n is not without))
+
+
+def repair(s):
+    """One bit of a node's largest file flips while the node is stopped."""
+    node = s.c.nodes[1]
+    with s.step("repair"):
+        s.note_loop_step(node)
+        node.signal(signal.SIGTERM)
+        expect(node.ended(60) == 0)
+        path = max(pathlib.Path(node.dir).glob("engine/*.sst"), key=lambda p: p.stat().st_size)
+        with open(path, "r+b") as file:
+            file.seek(path.stat().st_size // 3)
+            byte = file.read(1)[0]
+            file.seek(-1, os.SEEK_CUR)
+            file.write(bytes([byte ^ 1]))
+        s.c.wait_ready([node.start()], seconds=300)
+        expect("IOERR" in str(node.do("SYNOD", "DIGEST", timeout=PATIENCE_S)), "the damage was not found")
+        until(PATIENCE_S, "the replica is repaired", lambda: not path.exists() and info(node)["replicas_to_rebuild"] == "0", pause=0.5)
+        s.await_caught_up(node)
+
+
+def erase(s):
+    with s.step("erase") as meter:
+        run([s.env.synod, "erase", "--wait", "--at", f"127.0.0.1:{s.c.nodes[0].port}"], timeout=PATIENCE_S, check=True)
+    s.limit("bytes written by an erasure, relative to the nodes' files", meter.total(2) / sum(meter.disk_before.values()), ERASE_RATIO_MAX)
 
 
 def add_and_drain(s):
@@ -412,8 +457,9 @@ def routine_operations_cost_what_they_change(env):
     s.c.up(seconds=60)
     print("# The sums are over all processes, and the peaks are those of one. `wait` is the client's longest.\n"
           "# step      time s  CPU s  read MB write MB memory disk MB loop ms wait s  errors; activity of the longest loop step", flush=True)
-    load_cpu_seconds = load(s)
-    for step in (restart, be_idle, pause, be_absent, add_and_drain, split_and_merge, read_widely, export):
+    scale = env.options.store_scale
+    load_cpu_seconds = load_at_scale(s, scale) if scale else load(s, range(s.batches))
+    for step in (restart, be_idle, pause, be_absent, repair, add_and_drain, split_and_merge, read_widely, erase, export):
         step(s)
         s.expect_data(env.rng.choice(s.running()))
     point_ms, keys = back_up(s), s.c.execute("DBSIZE")
