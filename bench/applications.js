@@ -275,10 +275,30 @@ const rows = {
   },
 };
 
+const READS = "get mget hget hlen exists watch zrange zrevrank zrevrange zcard zcount xpending publish subscribe info client quit".split(" ");
+
+// Delays the replies to writes until one replica has them. All writes of one tick share a WAIT.
+function awaitReplica(c) {
+  const send = c.sendCommand.bind(c);
+  let replicated;
+  c.sendCommand = (command, stream) => {
+    if (!READS.includes(command.name)) {
+      const resolve = command.resolve;
+      const wait = (replicated ??= new Promise(setImmediate).then(() => {
+        replicated = null;
+        return send(new Redis.Command("wait", [1, 0]));
+      }));
+      wait.catch(() => {});
+      command.resolve = (reply) => wait.then(() => resolve(reply), command.reject);
+    }
+    return send(command, stream);
+  };
+}
+
 const kept = {};
 let s;
 const steps = {
-  async prepare({ row, ports, synod, server }) {
+  async prepare({ row, ports, synod, server, waits }) {
     const own = (s = {
       synod,
       first: !kept[row + server],
@@ -299,6 +319,7 @@ const steps = {
           enableReadyCheck: false,
         });
         own.open.push(c.on("error", own.fail));
+        if (waits) awaitReplica(c);
         return c.connect().then(() => c);
       });
     own.workers = async (n, step) =>
