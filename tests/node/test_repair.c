@@ -185,6 +185,24 @@ TEST(damage_on_all_replicas_is_repaired_while_a_clear_cannot_be_flushed)
     cluster_deinit(&c);
 }
 
+/* With an absent voter, the node waits 10 s before it restarts. */
+TEST(writes_to_the_damaged_keys_do_not_postpone_the_repair)
+{
+    struct cluster c;
+    start(&c, 3);
+    uint32_t leader = cluster_leader(&c, 0), node = (leader + 1) % 3;
+    cluster_kill(&c, (leader + 2) % 3);
+    corrupt(&c, node, 1, SLOT_COUNT);
+    for (int i = 0; engine_mem_is_corrupt(c.member[node].disk); i++) {
+        assert_in_range(i, 0, 20);
+        client_sendf(client_open(&c, leader), FILL_STRING "key%d %d", i, VALUE_BYTES);
+        scrub(&c, node);
+        flush_all(&c);
+    }
+    AWAIT(&c, is_healthy_voter(&c, node) && has_same_rows(&c, node, leader));
+    cluster_deinit(&c);
+}
+
 TEST(a_new_replica_is_put_together_from_two_damaged_ones)
 {
     struct cluster c;

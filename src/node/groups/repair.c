@@ -202,6 +202,19 @@ void repair_on_read_error(struct group *g)
     if (!repair_lost(g)) g->node->hooks.replica->unreadable(g->node);
 }
 
+/* Writes keep shrinking the set. Checking all of it again each time would keep postponing the
+ * node's restart (seed 26414358). */
+static void set_unreadable(struct repair *r, const struct range_set *unreadable)
+{
+    struct range_set checked = r->unreadable;
+    range_set_remove_all(&checked, &r->unchecked);
+    range_set_deinit(&r->unchecked);
+    r->unreadable = (struct range_set){0};
+    range_set_add_all(&r->unreadable, unreadable), range_set_add_all(&r->unchecked, unreadable);
+    range_set_remove_all(&r->unchecked, &checked);
+    range_set_deinit(&checked);
+}
+
 bool repair_check_copies(struct group *g, const struct range_set *unreadable)
 {
     struct range_set own = {0};
@@ -211,8 +224,7 @@ bool repair_check_copies(struct group *g, const struct range_set *unreadable)
     if (g->shard->witness) range_set_deinit(&own);
     struct repair *r = own.count ? repair_of(g) : g->rebuild.repair;
     if (r && !range_set_equal(&own, &r->unreadable)) {
-        range_set_deinit(&r->unreadable), range_set_deinit(&r->unchecked);
-        range_set_add_all(&r->unreadable, &own), range_set_add_all(&r->unchecked, &own);
+        set_unreadable(r, &own);
         r->unreadable_ts = g->shard->commit_ts;
         repair_restart(g);
         update_health(r);
