@@ -3,6 +3,7 @@
  * map places them. */
 #include "ring/ring.h"
 #include "node/core/hosts.h"
+#include "node/groups/groups.h"
 #include "ring/zones.h"
 #include "sim/members.h"
 #include "redis/command/command.h"
@@ -443,7 +444,7 @@ static bool has_forgotten_old_groups(struct convergence *t, const struct member 
 }
 
 /* Checks a running node: it has joined and was not removed, its store is intact, its cluster map is
- * current, and it has no leftover replicas. */
+ * current, and it has no leftover or partial replicas. */
 static bool member_converged(struct convergence *t, struct member *m)
 {
     struct node_group_view v;
@@ -469,6 +470,9 @@ static bool member_converged(struct convergence *t, struct member *m)
             return NOT_CONVERGED(
                 t, "node %u still has replica %u of group %u, which is no longer a member",
                 m->host + 1, v.replica, g);
+        const struct group *own = group_find(m->node, t->s->group_id[g]);
+        if (own->shard && layers_holes(own->shard->layers)->count)
+            return NOT_CONVERGED(t, "node %u still lacks keys of group %u", m->host + 1, g);
     }
     return true;
 }
