@@ -329,8 +329,7 @@ def be_absent(s):
         s.c.wait_ready([away.start()], seconds=300)
         s.await_caught_up(away)
         sent = sent_to_peers(s, away) - before
-    if not s.scale:  # Messages are not scaled, so one of them can exceed the memtables and be ignored.
-        s.limit("bytes sent to the node, relative to the log that it missed", sent / (count * MB), CATCH_UP_RATIO_MAX)
+    s.limit("bytes sent to the node, relative to the log that it missed", sent / (count * MB), CATCH_UP_RATIO_MAX)
 
 
 def sent_to_peers(s, without=None):
