@@ -17,8 +17,8 @@
 #define DELETE_ALLOWANCE_DIVISOR   4            /* of the memtables' limit */
 #define DELETE_ALLOWANCE_MIN       (1u << 20)
 #define STALL_MARGIN_DIVISOR       8 /* writes wait 1/8 of the budget before rejections begin */
-/* Larger flushes save a large store one rewrite of its data. The growth ends at a quarter of the
- * WAL's quota, because a restart replays the memtables. */
+/* The memtables' limit grows with the store, because larger flushes are merged less often. It grows
+ * at most fourfold, because a restart must replay the log of all unflushed writes. */
 #define MEMTABLE_STORE_DIVISOR 16
 #define MEMTABLE_GROWTH_MAX    4
 /* With any compaction debt, a node applies at most PACE_BYTES_MAX per second. That rate halves with

@@ -202,8 +202,8 @@ void repair_on_read_error(struct group *g)
     if (!repair_lost(g)) g->node->hooks.replica->unreadable(g->node);
 }
 
-/* Writes keep shrinking the set. Checking all of it again each time would keep postponing the
- * node's restart (seed 26414358). */
+/* Replaces the unreadable keys. Only the new ones need a check for another copy. Writes change the
+ * set often, and a check of all keys each time would postpone the repair for ever. */
 static void set_unreadable(struct repair *r, const struct range_set *unreadable)
 {
     struct range_set checked = r->unreadable;

@@ -19,7 +19,7 @@
 
 #define STRING_VALUE_CHUNK (64u << 10)
 #define STRING_VALUE_PAGE  1024u
-/* A longer string gets a chunk when its expiry is renewed, as a session's is with each read. */
+/* A string above this size moves into a chunk when its expiry is replaced by another one. */
 #define STRING_VALUE_RENEWED 512u
 #define STRING_VALUE_MAX                                                                           \
     (512u << 20) /* as in Redis; only partial writes can exceed COMMAND_VALUE_MAX */
