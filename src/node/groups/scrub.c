@@ -197,16 +197,22 @@ static void repair_done(void *ctx)
     n->storage.restart_requested = true;
 }
 
-static bool all_voters_are_up(const struct node *n)
+/* Returns when the last of the absent voters left, or 0 if none is absent. */
+static uint64_t voter_absent_since(struct node *n)
 {
+    uint64_t since = 0;
     for (uint32_t i = 0; i < n->group_count; i++) {
         const struct group *g = n->group[i];
-        for (int k = 0; g->px && k < g->config.count; k++)
-            if (g->config.member[k].role != PAXOS_LEARNER &&
-                !group_member_is_reachable(g, g->config.member[k].node))
-                return false;
+        for (int k = 0; g->px && k < g->config.count; k++) {
+            uint16_t id = g->config.member[k].node;
+            if (g->config.member[k].role == PAXOS_LEARNER || group_member_is_reachable(g, id))
+                continue;
+            const struct peer *p = node_peer(n, id);
+            since =
+                u64_max(since, u64_max(p ? p->last_received_at : 0, n->lifecycle.started_at + 1));
+        }
     }
-    return true;
+    return since;
 }
 
 static bool may_repair(struct scrub *s)
@@ -217,7 +223,11 @@ static bool may_repair(struct scrub *s)
         return false;
     }
     if (!s->restart_at) s->restart_at = n->now + 1 + io_random(n->io) % RESTART_DELAY;
-    return n->now >= s->restart_at + (all_voters_are_up(n) ? 0 : RESTART_WAIT);
+    /* A voter that has been absent for long is unlikely to return soon. One that comes and goes
+     * must not postpone the repair without end. */
+    uint64_t since = voter_absent_since(n);
+    if (n->now < s->restart_at) return false;
+    return !since || n->now >= u64_min(since, s->restart_at) + RESTART_WAIT;
 }
 
 void scrub_tick(struct node *n)
