@@ -71,9 +71,9 @@ static const struct command search_commands[] = {
 };
 static const size_t search_command_count = COUNT_OF(search_commands);
 
-static const struct command_rows search_rows = {search_commands, &search_command_count,
-                                                .group = "search", .title = "Search",
-                                                .category = "@search"};
+static const struct command_rows search_rows = {
+    search_commands,       &search_command_count, .group = "search",      .title = "Search",
+    .category = "@search", .module = "search",    .module_version = 21020};
 EXTENSION_ADD(commands, search_rows);
 
 static const struct scatter_answer info_answer = {SCATTER_INFO, ft_answer_info},

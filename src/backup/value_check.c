@@ -95,19 +95,25 @@ static bool append_chunk(struct buf *whole, struct bytes key, struct bytes chunk
     return true;
 }
 
+static enum engine_result open_rows(const struct walk *w, struct engine_iter **it)
+{
+    SCOPED_BUF lo = {0};
+    SCOPED_BUF hi = {0};
+    keys_sub(&lo, w->o.slot, w->o.objid, (struct bytes){0});
+    keys_sub(&hi, w->o.slot, w->o.objid + 1, (struct bytes){0});
+    return engine_iter_new(w->engine, buf_bytes(&lo), buf_bytes(&hi), false, true, it);
+}
+
 /* Checks the chunks of a long string. */
 static bool chunks_are_valid(struct walk *w)
 {
     bool (*bytes_are_valid)(struct bytes) = value_type_of(w->o.type)->bytes_are_valid;
-    struct buf lo = {0}, hi = {0}, whole = {0};
+    SCOPED_BUF whole = {0};
     struct engine_iter *it = NULL;
     struct bytes key, value;
     size_t each = string_value_chunk_bytes(&w->o);
     bool valid = true;
-    keys_sub(&lo, w->o.slot, w->o.objid, (struct bytes){0});
-    keys_sub(&hi, w->o.slot, w->o.objid + 1, (struct bytes){0});
-    enum engine_result result =
-        engine_iter_new(w->engine, buf_bytes(&lo), buf_bytes(&hi), false, true, &it);
+    enum engine_result result = open_rows(w, &it);
     while (valid && result == ENGINE_FOUND &&
            (result = engine_iter_next(w->engine, it, &key, &value)) == ENGINE_FOUND) {
         valid = key.size == KEYS_SUB_HEAD + 4 && value.size <= each;
@@ -116,7 +122,25 @@ static bool chunks_are_valid(struct walk *w)
     if (it) engine_iter_free(w->engine, it);
     if (valid && bytes_are_valid)
         valid = whole.size == w->o.count && bytes_are_valid(buf_bytes(&whole));
-    buf_deinit(&lo), buf_deinit(&hi), buf_deinit(&whole);
+    w->unreadable = result != ENGINE_FOUND && result != ENGINE_ABSENT;
+    return valid && !w->unreadable;
+}
+
+/* Checks a value of an extension's type, unless this build lacks the extension. */
+static bool rows_are_valid(struct walk *w)
+{
+    const struct value_type *type = value_type_of(w->o.type);
+    if (!type->entry_is_valid) return true;
+    if (!type->bytes_are_valid(w->o.string)) return false;
+    if (!w->engine) return true;
+    struct engine_iter *it = NULL;
+    struct bytes key, value;
+    enum engine_result result = open_rows(w, &it);
+    bool valid = true;
+    while (valid && result == ENGINE_FOUND &&
+           (result = engine_iter_next(w->engine, it, &key, &value)) == ENGINE_FOUND)
+        valid = type->entry_is_valid(0, keys_suffix(key, KEYS_SUB_HEAD), value);
+    if (it) engine_iter_free(w->engine, it);
     w->unreadable = result != ENGINE_FOUND && result != ENGINE_ABSENT;
     return valid && !w->unreadable;
 }
@@ -125,6 +149,7 @@ static bool object_is_valid(struct walk *w)
 {
     const struct object *o = &w->o;
     if (o->objid == UINT64_MAX) return false;
+    if (object_type_is_extension(o->type)) return rows_are_valid(w);
     if (o->maps) return maps_are_valid(w);
     bool (*bytes_are_valid)(struct bytes) = value_type_of(o->type)->bytes_are_valid;
     if (!o->objid && object_type_is_bytes(o->type))

@@ -39,3 +39,22 @@ void hash_set_secret(uint64_t secret)
 {
     process_secret = secret;
 }
+
+uint64_t hash_murmur64a(struct bytes s, uint64_t seed)
+{
+    const uint64_t m = 0xc6a4a7935bd1e995u;
+    uint64_t h = seed ^ s.size * m, word;
+    for (; s.size >= 8; s.data += 8, s.size -= 8) {
+        memcpy(&word, s.data, 8);
+        word *= m;
+        word ^= word >> 47;
+        h = (h ^ word * m) * m;
+    }
+    if (s.size) {
+        word = 0;
+        memcpy(&word, s.data, s.size);
+        h = (h ^ word) * m;
+    }
+    h = (h ^ h >> 47) * m;
+    return h ^ h >> 47;
+}

@@ -1,4 +1,4 @@
-/* Checksums and hash functions. Both use the 64-bit XXH3 from the xxHash library. Thread-safe.
+/* Checksums and hash functions. Most use the 64-bit XXH3 from the xxHash library. Thread-safe.
  */
 #ifndef SYNOD_BASE_HASH_H
 #define SYNOD_BASE_HASH_H
@@ -12,6 +12,9 @@ uint64_t hash64(struct bytes s, uint64_t seed);
 /* Returns the 64-bit hash of the bytes of `s` followed by `suffix`, without concatenating them in
  * memory. */
 uint64_t hash64_concat(struct bytes s, struct bytes suffix, uint64_t seed);
+
+/* Returns MurmurHash64A (A. Appleby, public domain), for formats of Redis that prescribe it. */
+uint64_t hash_murmur64a(struct bytes s, uint64_t seed);
 
 /* Scrambles a 64-bit integer with the splitmix64 finalizer. */
 static inline uint64_t hash_mix(uint64_t x)

@@ -98,7 +98,7 @@ static void push_collection(lua_State *l, const struct record *r)
 void lua_value_push_record(lua_State *l, const struct record *r, struct buf *scratch)
 {
     SCOPED_BUF error = {0};
-    if (r->type == RECORD_STRING) return lua_push_bytes(l, r->rest);
+    if (r->type == RECORD_STRING || r->type == RECORD_MODULE) return lua_push_bytes(l, r->rest);
     if (r->type != RECORD_JSON) return push_collection(l, r);
     buf_clear(scratch);
     bool valid = jv_parse(r->rest, NULL, scratch, &error);

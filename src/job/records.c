@@ -5,16 +5,16 @@ enum { CONTINUATION = 0x80 };
 const char *record_kind_name(unsigned type)
 {
     static const char *const name[RECORD_TYPES] = {"string", "hash",   "list", "set",
-                                                   "zset",   "stream", "json"};
+                                                   "zset",   "stream", "json", "module"};
     return type < RECORD_TYPES ? name[type] : "unknown";
 }
 
 enum record_type record_type_named(struct bytes name)
 {
-    unsigned type = 0;
     if (bytes_equal_nocase(name, "ReJSON-RL")) return RECORD_JSON;
-    while (type < RECORD_TYPES && !bytes_equal_nocase(name, record_kind_name(type))) type++;
-    return (enum record_type)type;
+    for (unsigned type = 0; type < RECORD_MODULE; type++)
+        if (bytes_equal_nocase(name, record_kind_name(type))) return (enum record_type)type;
+    return RECORD_TYPES;
 }
 
 static bool parse(struct reader r, struct record *out)
@@ -66,6 +66,7 @@ bool record_item(const struct record *r, struct reader *at, struct record_item *
     switch ((enum record_type)r->type) {
     case RECORD_STRING:
     case RECORD_JSON:
+    case RECORD_MODULE:
         item->value = r->rest;
         *at = (struct reader){0};
         return true;

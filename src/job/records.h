@@ -35,13 +35,14 @@ enum record_type {
     RECORD_ZSET,
     RECORD_STREAM,
     RECORD_JSON,
+    RECORD_MODULE, /* A text that describes a value of an extension's type. */
     RECORD_TYPES
 };
 
 /* Returns true if a record of this type holds one byte string instead of items. */
 static inline bool record_is_whole(unsigned type)
 {
-    return type == RECORD_STRING || type == RECORD_JSON;
+    return type == RECORD_STRING || type == RECORD_JSON || type == RECORD_MODULE;
 }
 
 struct record {
@@ -108,7 +109,8 @@ void record_end(struct record_writer *w);
 
 /* Returns the type's name in jobs, which is the name that TYPE returns, except for "json". */
 const char *record_kind_name(unsigned type);
-/* Returns the type that has this name in jobs or in TYPE, ignoring case, or RECORD_TYPES. */
+/* Returns the type that has this name in jobs or in TYPE, ignoring case, or RECORD_TYPES. A job
+ * cannot select RECORD_MODULE by name. */
 enum record_type record_type_named(struct bytes name);
 
 #endif

@@ -5,6 +5,7 @@
 #include "base/array.h"
 #include "base/assert.h"
 #include "rdb/cbor.h"
+#include "rdb/module.h"
 
 #include <ctype.h>
 #include <math.h>
@@ -445,6 +446,29 @@ static bool read_json(struct rdb_parse *p)
     return rdb_end(p);
 }
 
+static const struct rdb_module *find_module(const char *name, unsigned version)
+{
+    EXTENSION_FOR_EACH (rdb_modules, m)
+        if (strcmp(name, m->name) == 0 && version >= m->version_min && version <= m->version_max)
+            return m;
+    return NULL;
+}
+
+bool rdb_is_module_command(struct bytes name)
+{
+    EXTENSION_FOR_EACH (rdb_modules, m)
+        if (bytes_equal_nocase(name, m->command)) return true;
+    return false;
+}
+
+static bool read_module(struct rdb_parse *p)
+{
+    char name[TYPE_NAME_MAX];
+    unsigned version = get_module_id(&p->in, name);
+    p->items = 1;
+    return find_module(name, version)->read(p, version);
+}
+
 /* Skips an array of Redis 8.8: the item count, a flag that announces an insert position, and for
  * each item its index, a tag, and either a string (tags 0 and 3) or an 8-byte number. */
 static bool skip_array(struct rdb_parse *p)
@@ -468,6 +492,7 @@ static int kind_of(uint8_t type, struct reader value)
     switch (type) {
     case RDB_MODULE:
         version = get_module_id(&value, name);
+        if (find_module(name, version)) return RDB_KIND_MODULE;
         if (version < JSON_VERSION_TEXT || version > JSON_VERSION_CBOR) return -1;
         return strcmp(name, "ReJSON-RL") == 0 ? RDB_KIND_JSON : -1;
     case RDB_STRING: return RDB_KIND_STRING;
@@ -552,6 +577,7 @@ static bool read_value(struct rdb_parse *p, uint8_t type)
     p->items = 0;
     if (kind == RDB_KIND_STRING) return read_string(p);
     if (kind == RDB_KIND_JSON) return read_json(p);
+    if (kind == RDB_KIND_MODULE) return read_module(p);
     if (kind == RDB_KIND_STREAM) return rdb_read_stream(p, type);
     return read_items(p, type) && rdb_end(p) && emit_field_ttls(p);
 }

@@ -1,7 +1,8 @@
 /* Converts a Redis or Valkey dump (RDB) into plain Redis commands, so that no other module needs to
  * parse the format. The commands are SET, RPUSH, SADD, HSET, HPEXPIREAT, ZADD, XADD, XSETID,
- * XGROUP, XCLAIM, XRESTORE, JSON.SET, PEXPIREAT, FUNCTION LOAD and FT.CREATE. The commands for one
- * key are consecutive. Executing each once, in order, recreates the key if it did not exist.
+ * XGROUP, XCLAIM, XRESTORE, JSON.SET, PEXPIREAT, FUNCTION LOAD, FT.CREATE, and those of extensions
+ * (module.h). The commands for one key are consecutive. Executing each once, in order, recreates
+ * the key if it did not exist.
  *
  * The dump must be in memory or memory-mapped. The reader buffers only one item and one command of
  * a few hundred arguments. For any input, it either succeeds or returns an error with the position
@@ -29,6 +30,7 @@ enum rdb_kind {
     RDB_KIND_HASH,
     RDB_KIND_STREAM,
     RDB_KIND_JSON,
+    RDB_KIND_MODULE,   /* A value that an extension reads (module.h). */
     RDB_KIND_FUNCTION, /* A function library, which has no key. */
     RDB_KIND_INDEX,    /* The definition of a search index, whose name takes the place of a key. */
     RDB_KINDS

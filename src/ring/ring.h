@@ -42,6 +42,7 @@
 #define CLUSTER_VERSION_MUTING      27 /* adds publisher.is_muted */
 #define CLUSTER_VERSION_ATTACHMENTS 27 /* node/replica/attachments.h */
 #define CLUSTER_VERSION_SERIALS     27 /* redis/encoding/compact.h */
+#define CLUSTER_VERSION_MODULES     27 /* adds the types of extensions (redis/encoding/object.h) */
 #define CLUSTER_VERSION_OWNERS      27 /* adds db_snapshot_meta.owner */
 
 enum ring_node_state {

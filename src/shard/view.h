@@ -50,6 +50,7 @@ enum view_refusal {
     VIEW_PATTERN_TOO_COSTLY, /* Glob matching has exhausted view_meters.glob. */
     VIEW_DOCUMENT_TOO_LARGE, /* A search index cannot hold a document that the command wrote. */
     VIEW_STRING_TOO_LARGE,   /* The command needs the whole of a string above 32 MiB. */
+    VIEW_UNKNOWN_TYPE,       /* This build lacks the extension that reads the key's type. */
     VIEW_SCRIPTS_TOO_LONG,   /* view_meters.script_ns has exceeded its limit. */
     VIEW_CROSS_GROUP,        /* The command accessed a key outside the slots [slot_lo, slot_hi). */
     /* The command was rejected because its group is being split or merged. Retry once that change
@@ -350,6 +351,9 @@ struct view {
     /* The indexer's caches (redis/index/indexer.h), or NULL, as after view_begin. The first is
      * valid only for the state that this view reads, and the second for any state. */
     void *index_state_cache, *index_cache;
+    /* The private states of the node's features (node/core/feature.h), for a cache that is valid
+     * for any state of the data. NULL unless the command runs at a replica, on the event loop. */
+    void *const *features;
     struct view_follow follow;
     /* The command's estimated CPU time so far, and the limit beyond which it is restarted on
      * another thread, in nanoseconds. There is no limit by default. */

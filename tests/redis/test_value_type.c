@@ -31,7 +31,7 @@ static struct view *create_example(struct world *w, uint8_t type, struct object 
 
 TEST(every_type_has_a_complete_row)
 {
-    for (uint8_t type = OBJECT_STRING; type < OBJECT_TYPES; type++) {
+    for (uint8_t type = OBJECT_STRING; !object_type_is_extension(type); type++) {
         const struct value_type *row = value_type_of(type);
         assert_true(row && row->name && row->shape);
         assert_true(row->encoding && row->dump && row->put_items);
@@ -46,7 +46,7 @@ TEST(every_type_has_a_complete_row)
 /* A row that omits its record type would otherwise pass its values to jobs as strings. */
 TEST(jobs_know_a_type_by_its_own_name)
 {
-    for (uint8_t type = OBJECT_STRING; type < OBJECT_TYPES; type++) {
+    for (uint8_t type = OBJECT_STRING; !object_type_is_extension(type); type++) {
         const struct value_type *row = value_type_of(type);
         assert_int_equal(record_type_named(bytes_str(row->name)), row->record_type);
     }
@@ -54,7 +54,7 @@ TEST(jobs_know_a_type_by_its_own_name)
 
 TEST(every_type_lists_its_items_unless_they_are_too_large)
 {
-    for (uint8_t type = OBJECT_STRING; type < OBJECT_TYPES; type++) {
+    for (uint8_t type = OBJECT_STRING; !object_type_is_extension(type); type++) {
         WORLD(w);
         struct object o;
         struct buf out = {0};
@@ -74,7 +74,7 @@ TEST(every_type_lists_its_items_unless_they_are_too_large)
 
 TEST(every_type_is_restored_from_its_dump_as_the_same_type)
 {
-    for (uint8_t type = OBJECT_STRING; type < OBJECT_TYPES; type++) {
+    for (uint8_t type = OBJECT_STRING; !object_type_is_extension(type); type++) {
         WORLD(w);
         struct object o;
         struct buf dump = {0}, decoded = {0};

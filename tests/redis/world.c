@@ -554,6 +554,21 @@ static size_t collection_check(struct world *w, const struct object *o, uint8_t 
     return all;
 }
 
+/* Checks a value of an extension's type, and returns the number of its rows. */
+static size_t extension_rows_check(const struct world *w, const struct object *o)
+{
+    const struct value_type *type = value_type_of(o->type);
+    SCOPED_BUF prefix = {0};
+    keys_sub(&prefix, o->slot, o->objid, (struct bytes){0});
+    size_t count = rows_below(w, buf_bytes(&prefix));
+    const struct world_row *row = w->rows + row_find(w, buf_bytes(&prefix));
+    assert_true(!type->bytes_are_valid || type->bytes_are_valid(o->string));
+    for (size_t i = 0; i < count && type->entry_is_valid; i++)
+        assert_true(type->entry_is_valid(0, keys_suffix(buf_bytes(&row[i].key), prefix.size),
+                                         buf_bytes(&row[i].value)));
+    return count;
+}
+
 void world_check(struct world *w)
 {
     size_t metas = 0, hidden = 0, expiries = 0, elements = 0;
@@ -585,6 +600,10 @@ void world_check(struct world *w)
             assert_true(o.count > (o.paged ? STRING_VALUE_PAGE : STRING_VALUE_RENEWED) &&
                         pieces <= (o.count - 1) / string_value_chunk_bytes(&o) + 1);
             elements += pieces;
+            continue;
+        }
+        if (object_type_is_extension(o.type)) {
+            elements += extension_rows_check(w, &o);
             continue;
         }
         if (o.maps) {

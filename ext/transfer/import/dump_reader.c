@@ -5,6 +5,7 @@
 #include "base/array.h"
 #include "cli/options.h"
 #include "job/worker_sandbox.h"
+#include "rdb/module.h"
 #include "redis/command/command.h"
 #include "redis/protocol/resp.h"
 
@@ -295,7 +296,7 @@ static bool is_known(struct bytes verb)
         "XRESTORE", "JSON.SET", "FT.CREATE", "FT.ALIASADD", "SETRANGE",   "SREM"};
     for (size_t i = 0; i < COUNT_OF(known); i++)
         if (bytes_equal(verb, bytes_str(known[i]))) return true;
-    return false;
+    return rdb_is_module_command(verb);
 }
 
 static enum dump_event failed(struct dump_reader *d, const char *why)

@@ -137,6 +137,7 @@ static void add_items(struct digesting *t, enum rdb_kind kind, const struct byte
     uint64_t *sum = &t->digest.part[DIGEST_CONTENT];
     switch (kind) {
     case RDB_KIND_STRING: *sum = hash_string(arg[0]); break;
+    case RDB_KIND_MODULE:
     case RDB_KIND_STREAM: *sum += hash_args(arg, count, hash_mix(t->position++)); break;
     case RDB_KIND_LIST:
         for (size_t i = 0; i < count; i++) *sum += hash64_numbered(arg[i], t->position++);

@@ -15,6 +15,7 @@
 #include "redis/index/indexer.h"
 #include "redis/types/dump.h"
 #include "redis/types/expiry_time.h"
+#include "redis/types/value_type.h"
 #include "shard/key_layout.h"
 #include "shard/row_copies.h"
 
@@ -298,6 +299,37 @@ static bool has_expired(struct partial *p)
     return p->key.type == OBJECT_HASH && fields_count(&p->view, &p->key, &fields) && !fields;
 }
 
+/* Passes on the commands of a redo log (redis/encoding/redo_log.h) for the current key. */
+static bool take_redo_log(struct partial *p, struct rdb_command c, struct bytes log)
+{
+    SCOPED_BUF args = {0};
+    for (struct reader r = reader_of(log); reader_remaining(&r);) {
+        struct bytes name = reader_blob(&r);
+        c.count = 2 + (uint32_t)reader_varint(&r);
+        c.arg = (struct bytes *)(void *)buf_reserve(&args, c.count * sizeof *c.arg);
+        c.arg[0] = name, c.arg[1] = c.key;
+        for (uint32_t i = 2; i < c.count; i++) c.arg[i] = reader_blob(&r);
+        if (!take_command(p, &c)) return false;
+    }
+    return true;
+}
+
+/* The dump of a module's value can be parsed only as a whole, and it may exceed the memory. */
+static bool copy_module_value(struct partial *p, uint64_t into_db, int64_t expire_ms)
+{
+    const struct rdb_command end = {RDB_KIND_MODULE, into_db, p->key.key};
+    struct buf *log = &p->part_bytes;
+    uint64_t from = 0;
+    do {
+        buf_clear(log);
+        row_copies_free(&p->lent);
+        from = value_type_of(p->key.type)->put_commands(&p->view, &p->key, from, RDB_BYTES, log);
+        if (!from && expire_ms >= 0) REDO(log, "PEXPIREAT", REDO_NUMBER(expire_ms));
+        if (p->view.missed || !take_redo_log(p, end, buf_bytes(log))) return false;
+    } while (from);
+    return take_command(p, &end);
+}
+
 /* Returns false if the key cannot be read, or if the copy must stop. */
 static bool copy_key(struct partial *p, struct bytes meta_key, struct bytes meta_value)
 {
@@ -321,6 +353,7 @@ static bool copy_key(struct partial *p, struct bytes meta_key, struct bytes meta
                                  .bytes_max = p->key.type == OBJECT_STRING ? SIZE_MAX : PART_BYTES};
     p->has_more_parts = true;
     int64_t expire_ms = expiry_time_to_unix(&p->view, p->key.expire_ms);
+    if (object_type_is_extension(p->key.type)) return copy_module_value(p, into_db, expire_ms);
     return rdb_parts_read(&(struct rdb_parts){into_db, p->key.key, expire_ms, next_part, p},
                           &reading);
 }

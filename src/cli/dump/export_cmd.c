@@ -54,8 +54,8 @@ static void show(struct export *e)
 
 static void print_result(const struct export *e)
 {
-    static const char *const name[] = {"strings", "lists",   "sets",          "sorted sets",
-                                       "hashes",  "streams", "JSON documents"};
+    static const char *const name[] = {"strings", "lists",   "sets",           "sorted sets",
+                                       "hashes",  "streams", "JSON documents", "module values"};
     static const char *const redis_of_version[] = {"7.2", "7.4", "8.6", "8.8"}; /* From 11 on. */
     const struct dump_file *f = &e->exporter.file;
     FILE *out = f->is_stdout ? stderr : stdout;
@@ -76,6 +76,9 @@ static void print_result(const struct export *e)
     if (f->keys[RDB_KIND_JSON])
         fputs("loading this dump needs Redis 8, or the module RedisJSON 2 or valkey-json, because "
               "of its JSON documents\n",
+              out);
+    if (f->keys[RDB_KIND_MODULE])
+        fputs("loading this dump needs Redis 8 or Redis Stack, because of its module values\n",
               out);
     if (e->has_indexes)
         fputs("only `synod import` recreates this dump's indexes; on another server, repeat their "

@@ -289,7 +289,8 @@ static void put_last_bit(struct importer *i, const struct key *k, bool bit)
 /* A staging key may be evicted or flushed between two steps, and the next step would then create it
  * again. The first step therefore adds a *marker*, an element or consumer group with the staging
  * name. The key is complete only if the last step still finds the marker. A JSON document
- * is one command, so its marker only creates the key, which can then get a lifetime. */
+ * is one command, so its marker only creates the key, which can then get a lifetime. A module's
+ * value needs none, because its later commands fail without the key. */
 static void put_marker(struct importer *i, struct key *k)
 {
     struct bytes name = bytes_str(k->staging);
@@ -305,6 +306,7 @@ static void put_marker(struct importer *i, struct key *k)
     case RDB_KIND_JSON:
         return PUT(i, BYTES("JSON.SET"), name, BYTES("$"), BYTES("null"), BYTES("NX"));
     case RDB_KIND_STRING: return put_last_bit(i, k, true);
+    case RDB_KIND_MODULE: return;
     case RDB_KIND_FUNCTION:
     case RDB_KIND_INDEX:
     case RDB_KINDS: ASSERT(!"only a key has a marker");
@@ -320,7 +322,8 @@ static void put_marker_removal(struct importer *i, const struct key *k)
     case RDB_KIND_ZSET: return PUT(i, BYTES("ZREM"), name, name);
     case RDB_KIND_HASH: return PUT(i, BYTES("HDEL"), name, name);
     case RDB_KIND_STREAM: return PUT(i, BYTES("XGROUP"), BYTES("DESTROY"), name, name);
-    case RDB_KIND_JSON: return PUT(i, BYTES("EXISTS"), name);
+    case RDB_KIND_JSON:
+    case RDB_KIND_MODULE: return PUT(i, BYTES("EXISTS"), name);
     case RDB_KIND_STRING: return put_last_bit(i, k, k->last_bit);
     case RDB_KIND_FUNCTION:
     case RDB_KIND_INDEX:
@@ -935,6 +938,7 @@ void importer_print(const struct importer *i, const char *verb, uint64_t elapsed
                                                         {"hash", "hashes"},
                                                         {"stream", "streams"},
                                                         {"JSON document", "JSON documents"},
+                                                        {"module value", "module values"},
                                                         {"library", "libraries"},
                                                         {"index", "indexes"}};
     const struct importer_counts *c = &i->counts;

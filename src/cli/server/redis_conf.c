@@ -77,8 +77,8 @@ static const struct refusal {
     {"min-replicas-to-write", "0", quorum_remedy},
     {"min-slaves-to-write", "0", quorum_remedy},
     {"loadmodule", NULL,
-     "synod has no modules besides JSON and search, so the module's commands, data and access "
-     "checks would be missing; "
+     "synod has no modules besides JSON, search and Bloom filters, so the module's other commands, "
+     "data and access checks would be missing; "
      "remove the directive if the application does not need them"},
     {"sentinel", NULL,
      "this is a Sentinel's file, and the node would start as an empty database; every synod node "

@@ -261,8 +261,9 @@ struct info_module {
     const char *name;
     int version;
 };
-/* Returns the *count modules of Redis that are built in, for MODULE LIST and INFO. */
-const struct info_module *info_modules(size_t *count);
+#define INFO_MODULES_MAX 8
+/* Lists the modules of Redis that are built in, for MODULE LIST and INFO. Returns their number. */
+size_t info_modules(struct info_module out[INFO_MODULES_MAX]);
 /* Builds the table that finds the handler function for each command that a node handles itself,
  * such as CLIENT or CONFIG (flag CMD_LOCAL). */
 void local_handlers_init(struct node *n);

@@ -12,7 +12,6 @@
 #include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "redis/index/indexer.h"
 #include "redis/command/command.h"
 #include "node/frontend/port_role.h"
 
@@ -150,19 +149,21 @@ static void local_auth(struct local_context *l)
         reply_ok(l->out);
 }
 
-/* Clients test for these modules before they use JSON or search. The versions are those of Redis
- * Stack 7.4, which matches REDIS_VERSION. */
-const struct info_module *info_modules(size_t *count)
+size_t info_modules(struct info_module out[INFO_MODULES_MAX])
 {
-    static const struct info_module modules[] = {{"ReJSON", 20809}, {"search", 21020}};
-    *count = COUNT_OF(modules) - !indexer_get();
-    return modules;
+    size_t count = 0;
+    out[count++] = (struct info_module){"ReJSON", 20809};
+    EXTENSION_FOR_EACH (commands, rows) {
+        ASSERT(count < INFO_MODULES_MAX);
+        if (rows->module) out[count++] = (struct info_module){rows->module, rows->module_version};
+    }
+    return count;
 }
 
 static void local_module_list(struct local_context *l)
 {
-    size_t count;
-    const struct info_module *modules = info_modules(&count);
+    struct info_module modules[INFO_MODULES_MAX];
+    size_t count = info_modules(modules);
     reply_array(l->out, count);
     for (size_t i = 0; i < count; i++) {
         reply_map(l->out, 4);

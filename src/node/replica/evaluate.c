@@ -309,6 +309,7 @@ static void run_command(void *ctx, struct view *v)
     lookahead_enable(v, r->site == SITE_LEADER);
     v->touch = touch;
     v->touch_ctx = r;
+    v->features = r->group->node->feature;
     if (!r->o->offloaded && !r->o->staged_string)
         v->work_max =
             r->o->long_running ? 0 : replica_inline_ns_max(r->group->node, r->command, r->args);
@@ -365,6 +366,9 @@ void replica_reply_refused(const struct node *n, struct reply *out, const struct
         reply_failf(out, FAILURE_LIMIT,
                     "the command accepts strings of at most 32 MiB; use GETRANGE, or divide the "
                     "value into several keys");
+    else if (v->refused == VIEW_UNKNOWN_TYPE)
+        reply_failf(out, FAILURE_LIMIT,
+                    "this build of synod lacks the extension for the key's type; use a full build");
     else if (v->refused == VIEW_DATA_LIMIT)
         reply_fail(out, FAILURE_DATA_LIMIT);
     else if (v->refused == VIEW_DISK_FULL)

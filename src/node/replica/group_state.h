@@ -128,7 +128,7 @@ struct group_leadership {
     uint64_t time_at;
     /* Bit sets of the ids of features that have selected hooks (leader_hooks.h). The second is a
      * subset of the first. */
-    uint16_t observing_features, deriving_features;
+    uint32_t observing_features, deriving_features;
     struct past_term *past_terms[GROUP_PAST_TERMS];
     struct open_run receipt_run;
     struct outbox outbox;

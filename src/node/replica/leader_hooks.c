@@ -3,7 +3,7 @@
 #include "node/core/feature.h"
 #include "redis/internal/participant.h"
 
-_Static_assert(FEATURES_MAX <= 16, "the sets of features in struct group_leadership have 16 bits");
+_Static_assert(FEATURES_MAX <= 32, "the sets of features in struct group_leadership have 32 bits");
 
 /* Returns the hooks of the first feature in `set` whose id is at least *id, and moves *id past it.
  * Returns NULL at the end. Callers pass the current set each time, because a hook may change it. */
@@ -53,8 +53,8 @@ static void derive(void *group, struct view *v)
 
 static void select_sets(struct group *g, unsigned observing, unsigned deriving)
 {
-    g->leadership.observing_features = (uint16_t)observing;
-    g->leadership.deriving_features = (uint16_t)deriving;
+    g->leadership.observing_features = observing;
+    g->leadership.deriving_features = deriving;
     g->shard->derive = deriving ? derive : NULL;
     g->shard->derive_ctx = g;
 }

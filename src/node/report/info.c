@@ -340,9 +340,9 @@ static void info_cpu(struct node *n, struct fields *out)
 
 static void info_module_lines(struct node *n, struct fields *out)
 {
-    size_t count;
+    struct info_module modules[INFO_MODULES_MAX];
+    size_t count = info_modules(modules);
     (void)n;
-    const struct info_module *modules = info_modules(&count);
     for (size_t i = 0; i < count; i++)
         fields_printf(out, "module", "name=%s,ver=%d,api=1,filters=0,usedby=[],using=[],options=[]",
                       modules[i].name, modules[i].version);

@@ -223,6 +223,10 @@ struct command_rows {
     /* Only for an extension whose commands form a new `group` (see struct command): the group's
      * heading in the reference, and its ACL category, such as "@bloom", if it has one. */
     const char *group, *title, *category;
+    /* If these commands are those of a module of Redis: its name and version, which clients test
+     * for before they use it. The version is that of Redis Stack for REDIS_VERSION. */
+    const char *module;
+    int module_version;
 };
 /* The sections that extensions add. They may include subcommands of the core's containers. */
 EXTENSION_LIST(commands, struct command_rows);

@@ -171,7 +171,7 @@ uint64_t collection_bytes(struct view *v, const struct object *o, uint64_t sampl
 {
     struct collection c;
     uint64_t bytes = o->string.size;
-    if (!o->objid) return bytes;
+    if (!o->objid || object_type_is_extension(o->type)) return bytes + o->element_bytes;
     if (samples == 0 || samples >= o->count) return bytes + bytes_of_rows(v, o);
     collection_open(v, o, &c);
     for (unsigned i = 0; i < value_type_of(o->type)->maps; i++)

@@ -75,7 +75,7 @@ static inline bool decode_fields(struct bytes value, struct object *o)
 
     o->type = value.data[0];
     if (o->type >= OBJECT_TYPES) return false;
-    o->maps = (o->type >= OBJECT_LIST && o->type <= OBJECT_STREAM) || value.data[1] & FLAG_MAPS;
+    o->maps = (o->type >= OBJECT_LIST && o->type != OBJECT_JSON) || value.data[1] & FLAG_MAPS;
     o->paged = value.data[1] & FLAG_PAGED;
     o->numbered = value.data[1] & FLAG_NUMBERED;
     if (o->paged && !(value.data[1] & FLAG_LONG)) return false;

@@ -18,6 +18,7 @@
  * - Packed hash: the count (LEB128) and the fields (redis/encoding/fields.h).
  * - Any other collection: objid:8 (omitted if packed), the count (LEB128), element_bytes (LEB128;
  *   only if bit 4 is set), and the map headers (redis/encoding/collection.h).
+ * - A type of an extension: like such a collection, with its own bytes in place of the headers.
  *
  * All commands treat an expired key as absent. The first command that finds it also deletes it, so
  * that a later leader with a slower clock cannot expose it again. Even a read can therefore produce
@@ -43,8 +44,14 @@ enum object_type {
     OBJECT_ZSET = 5,
     OBJECT_STREAM = 6,
     OBJECT_JSON = 7,
+    OBJECT_BLOOM = 8, /* the types from here on belong to extensions */
     OBJECT_TYPES
 };
+
+static inline bool object_type_is_extension(uint8_t type)
+{
+    return type >= OBJECT_BLOOM;
+}
 
 /* Returns true if a value of this type is one byte string, which string_value.h stores. */
 static inline bool object_type_is_bytes(uint8_t type)
@@ -53,7 +60,8 @@ static inline bool object_type_is_bytes(uint8_t type)
 }
 
 struct object {
-    /* True if the key's elements are stored in B+ trees (redis/encoding/collection.h). */
+    /* True if the key's elements are stored in B+ trees (redis/encoding/collection.h), or in the
+     * rows of an extension's type. */
     bool maps;
     bool numbered; /* the elements may have serial numbers (redis/encoding/compact.h) */
     bool paged;    /* a long string has small chunks (string_value.h) */

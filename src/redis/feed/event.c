@@ -285,7 +285,7 @@ static void report_redo(struct change *c, struct bytes log, bool is_whole, size_
 {
     struct feed_builder *b = c->builder;
     struct reader r = reader_of(log);
-    bool has_length = !is_whole && !c->fields_expire && c->object.type != OBJECT_JSON;
+    bool has_length = !is_whole && !c->fields_expire && c->object.type < OBJECT_JSON;
     for (size_t end = b->rows.size + bytes_max; reader_remaining(&r) || !log.size;
          is_whole = false) {
         event_begin(c);

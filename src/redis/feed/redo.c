@@ -192,7 +192,7 @@ static void put_document(struct part *p)
                                  &(struct value_items){p->out, SIZE_MAX});
 }
 
-_Static_assert(OBJECT_TYPES == 8, "redo_put_value must handle each type");
+_Static_assert(OBJECT_BLOOM == 8, "redo_put_value must handle each type");
 
 uint64_t redo_put_value(const struct redo_source *s, uint64_t from, size_t bytes_max,
                         struct buf *out)
@@ -211,6 +211,8 @@ uint64_t redo_put_value(const struct redo_source *s, uint64_t from, size_t bytes
         put_compact_set(s, out);
     else if (o->type == OBJECT_STREAM)
         put_stream(&p, from);
+    else if (object_type_is_extension(o->type))
+        p.next = value_type_of(o->type)->put_commands(s->view, o, from, bytes_max, out);
     else
         collection_each(s->view, o, from, visit_element, &p);
     if (!p.next && o->expire_ms >= 0) redo_put_expiry(s, out);

@@ -144,6 +144,10 @@ struct columns *columns_new(const struct columns_request *q, struct reply *out)
             "ERR COLUMNS needs TYPE with the name of a type, and ELEMENTS that of a collection");
         return NULL;
     }
+    if (object_type_is_extension(q->type)) {
+        reply_error(out, "ERR values of this type have no columns; scan them without COLUMNS");
+        return NULL;
+    }
     struct columns *c = mem_zalloc(sizeof *c + q->count * sizeof *c->column);
     c->request = *q;
     for (uint32_t i = 0; i < q->count; i++)

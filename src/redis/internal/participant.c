@@ -230,7 +230,7 @@ static void read_small_value(struct view *v, struct bytes meta, struct buf *out)
     struct object o;
     struct collection c;
     if (out->size > LEAVES_REPLY_BYTES_MAX || view_get(v, meta, &value) != VIEW_FOUND ||
-        !object_decode(meta, value, &o) || !o.objid)
+        !object_decode(meta, value, &o) || !o.objid || object_type_is_extension(o.type))
         return;
     if (!o.maps) return read_small_string(v, &o, out);
     if (!o.element_bytes || o.element_bytes + o.count > SMALL_VALUE_BYTES) return;

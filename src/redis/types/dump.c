@@ -2,6 +2,7 @@
 
 #include "base/array.h"
 #include "redis/encoding/fields.h"
+#include "rdb/module.h"
 #include "rdb/read.h"
 #include "redis/types/stream_restore.h"
 #include "redis/command/tables.h"
@@ -54,9 +55,10 @@ static void cmd_dump(struct view *v, const struct cmd_args *a, struct reply *out
     if (object_get(v, a->v[1], &o) != OBJECT_OK) return;
     if (!fields_drop_expired(v, a->v[1], &o)) return;
     if (o.type == OBJECT_NONE) return reply_nil(out);
-    if (o.type == OBJECT_STRING && o.count > COMMAND_VALUE_MAX &&
-        !view_reply_reserve(v, out->out, o.count))
-        return;
+    uint64_t plain_bytes = o.type == OBJECT_STRING            ? o.count
+                           : object_type_is_extension(o.type) ? o.element_bytes
+                                                              : 0;
+    if (plain_bytes > COMMAND_VALUE_MAX && !view_reply_reserve(v, out->out, plain_bytes)) return;
     bool read = dump_put(v, &o, &all, &payload);
     if (read && all.next) {
         view_refuse(v, VIEW_MEMORY);
@@ -124,7 +126,7 @@ static const struct command *find_restore_command(const struct cmd_args *a)
                                        "xrestore", "json.set", "setrange", "srem"};
     for (size_t i = 0; i < COUNT_OF(verb); i++)
         if (bytes_equal_nocase(a->v[0], verb[i])) return command_find(a, NULL);
-    return NULL;
+    return rdb_is_module_command(a->v[0]) ? command_find(a, NULL) : NULL;
 }
 
 /* Runs one command of a decoded payload on `key`. Returns false after a cache miss, or if the
@@ -146,6 +148,7 @@ static bool replay_command(struct view *v, struct bytes key, struct bytes comman
     for (uint32_t i = 0; i < a.count; i++) a.v[i] = reader_blob(&r);
     const struct command *c = find_restore_command(&a);
     if (!c || !c->fn || c->first < 1 || !command_arity_fits(c, &a)) return false;
+    if (c->cluster_version > v->cluster_version) return false;
     a.v[c->first] = key;
     c->fn(v, &a, &(struct reply){&reply_bytes, 2, .failure = why});
     return !v->missed && reply_bytes.size && reply_bytes.data[0] != '-';

@@ -18,6 +18,7 @@
  * run of trailing zeros seen in the remaining bits. The estimator is algorithm 6 of O. Ertl, "New
  * cardinality estimation algorithms for HyperLogLog sketches" (arXiv:1702.01284). */
 #include "redis/encoding/string_value.h"
+#include "base/hash.h"
 #include "base/array.h"
 #include "redis/command/tables.h"
 
@@ -40,29 +41,9 @@ struct hll {
 
 /* ---- hashing ---- */
 
-/* MurmurHash64A (A. Appleby, public domain), with the seed that Redis uses. */
-static uint64_t murmur(struct bytes s)
-{
-    const uint64_t m = 0xc6a4a7935bd1e995u;
-    uint64_t h = 0xadc83b19u ^ s.size * m, word;
-    for (; s.size >= 8; s.data += 8, s.size -= 8) {
-        memcpy(&word, s.data, 8);
-        word *= m;
-        word ^= word >> 47;
-        h = (h ^ word * m) * m;
-    }
-    if (s.size) {
-        word = 0;
-        memcpy(&word, s.data, s.size);
-        h = (h ^ word) * m;
-    }
-    h = (h ^ h >> 47) * m;
-    return h ^ h >> 47;
-}
-
 static uint32_t register_index(struct bytes element, uint8_t *rank)
 {
-    uint64_t h = murmur(element);
+    uint64_t h = hash_murmur64a(element, 0xadc83b19u); /* the seed that Redis uses */
     /* A sentinel bit above the hash limits the run of zeros. */
     *rank = (uint8_t)(1 + __builtin_ctzll(h >> INDEX_BITS | (uint64_t)1 << (RANK_MAX - 1)));
     return h % REGISTERS;

@@ -7,6 +7,7 @@
 #ifndef SYNOD_REDIS_TYPES_VALUE_TYPE_H
 #define SYNOD_REDIS_TYPES_VALUE_TYPE_H
 
+#include "base/extension.h"
 #include "job/records.h"
 #include "redis/encoding/object.h"
 
@@ -72,7 +73,19 @@ struct value_type {
     bool (*entry_is_valid)(unsigned map, struct bytes key, struct bytes value);
     /* The same for a value that is stored like a string. NULL if all bytes are valid. */
     bool (*bytes_are_valid)(struct bytes value);
+
+    /* The remaining fields are only for the types of extensions. Such a value is an object with
+     * `maps`, an object id, a count of 1, its size in element_bytes, and at least one inline byte.
+     * The type stores any rows under that id, and the core copies, moves and deletes them unread.
+     * entry_is_valid checks each row, and bytes_are_valid checks the inline bytes. */
+    uint8_t number; /* its enum object_type */
+    /* Appends the commands that create the value to a redo log, as redo_put_value does
+     * (redis/feed/redo.h), but without the deletion and the expiry. */
+    uint64_t (*put_commands)(struct view *v, const struct object *o, uint64_t from,
+                             size_t bytes_max, struct buf *log);
 };
+/* A build without the extension keeps its values, and refuses to read them (VIEW_UNKNOWN_TYPE). */
+EXTENSION_LIST(value_types, struct value_type);
 
 extern const struct value_type string_type, hash_type, list_type, set_type, zset_type, stream_type,
     json_document_type;
