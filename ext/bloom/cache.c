@@ -180,9 +180,10 @@ static void put_info(struct node *n, uint8_t db, struct fields *out)
     fields_u64(out, "bloom_cache_bytes", c->blocks * sizeof(struct block));
 }
 
-static const struct info_field fields[] = {
-    {"bloom_cache_bytes", INFO_GAUGE, INFO_BYTES, "Memory for the cached pages of Bloom filters.",
-     .metric = "synod_bloom_cache_bytes", .adds_up = true}, {0}};
+static const struct info_field fields[] = {{"bloom_cache_bytes", INFO_GAUGE, INFO_BYTES,
+                                            "Memory for the cached pages of Bloom filters.",
+                                            .metric = "synod_bloom_cache_bytes", .adds_up = true},
+                                           {0}};
 static const struct info_rows bloom_info = {"Persistence", fields};
 EXTENSION_ADD(info_rows, bloom_info);
 

@@ -16,7 +16,8 @@
 /* The pages of one filter. A pointer to it is valid until the command ends. */
 struct bloom_cached;
 
-/* Returns the pages of this version of the filter `o`, or NULL if the view may not use the cache. */
+/* Returns the pages of this version of the filter `o`, or NULL if the view may not use the cache.
+ */
 struct bloom_cached *bloom_cache_open(struct view *v, const struct object *o, uint64_t version);
 /* Returns a page, or NULL. The result is valid until the next call of bloom_cache_put. */
 const uint8_t *bloom_cache_get(const struct bloom_cached *f, uint64_t page);

@@ -6,7 +6,8 @@
 
 static bool flush(struct bloom_chunks *c)
 {
-    bool goes_on = !c->chunk.size || c->put(c->ctx, c->start + c->chunk.size + 1, buf_bytes(&c->chunk));
+    bool goes_on =
+        !c->chunk.size || c->put(c->ctx, c->start + c->chunk.size + 1, buf_bytes(&c->chunk));
     buf_clear(&c->chunk);
     return goes_on;
 }

@@ -16,7 +16,8 @@ struct bloom_chunks {
     void *ctx;
     /* The rest starts with zeros. */
     struct buf chunk;
-    uint64_t start, limit; /* the chunk's offset in the array, and the highest end that it may have */
+    uint64_t start,
+        limit; /* the chunk's offset in the array, and the highest end that it may have */
 };
 
 /* Adds bytes of the array. `at` must not be before the end of the previous call's bytes, and the

@@ -175,7 +175,8 @@ static char letter_at(struct bytes word, size_t at)
 /* Returns the text of an error, or NULL. */
 static const char *parse_insert_value(struct bytes option, struct bytes value, struct creation *c)
 {
-    if (letter_at(option, 0) == 'c') return bytes_to_i64(value, &c->capacity) ? NULL : "Bad capacity";
+    if (letter_at(option, 0) == 'c')
+        return bytes_to_i64(value, &c->capacity) ? NULL : "Bad capacity";
     if (letter_at(option, 1) == 'r') return parse_rate(value, &c->error) ? NULL : "Bad error rate";
     return bytes_to_i64(value, &c->expansion) ? NULL : "Bad expansion";
 }
@@ -249,12 +250,12 @@ static void reply_info(const struct bloom_header *h, const struct cmd_args *a, s
     const struct {
         const char *option, *name;
         int64_t value; /* -1 for nil */
-    } fields[] = {
-        {"capacity", "Capacity", (int64_t)capacity},
-        {"size", "Size", (int64_t)size},
-        {"filters", "Number of filters", h->parts},
-        {"items", "Number of items inserted", (int64_t)h->items},
-        {"expansion", "Expansion rate", h->options & BLOOM_NONSCALING ? -1 : (int64_t)h->expansion}};
+    } fields[] = {{"capacity", "Capacity", (int64_t)capacity},
+                  {"size", "Size", (int64_t)size},
+                  {"filters", "Number of filters", h->parts},
+                  {"items", "Number of items inserted", (int64_t)h->items},
+                  {"expansion", "Expansion rate",
+                   h->options & BLOOM_NONSCALING ? -1 : (int64_t)h->expansion}};
     size_t first = 0, count = a->count == 2 ? COUNT_OF(fields) : 1;
     while (count == 1 && !bytes_equal_nocase(a->v[2], fields[first].option))
         if (++first == COUNT_OF(fields)) return reply_error(out, "Invalid information value");
@@ -287,7 +288,8 @@ static void bf_debug(struct view *v, const struct cmd_args *a, struct reply *out
     reply_bulk(out, buf_bytes(&line));
     for (const struct bloom_part *p = h->part; p < h->part + h->parts; p++) {
         buf_clear(&line);
-        buf_printf(&line, "bytes:%llu bits:%llu hashes:%u hashwidth:64 capacity:%llu size:%llu ratio:%g",
+        buf_printf(&line,
+                   "bytes:%llu bits:%llu hashes:%u hashwidth:64 capacity:%llu size:%llu ratio:%g",
                    (unsigned long long)p->bytes, (unsigned long long)p->bits, p->hashes,
                    (unsigned long long)p->capacity, (unsigned long long)p->items, p->error);
         reply_bulk(out, buf_bytes(&line));
@@ -380,25 +382,26 @@ static const struct command bloom_commands[] = {
     BLOOM("bf.add", 3, WRITES, bf_add, ONE_ITEM,
           "Adds an item to a Bloom filter, and creates the filter if necessary", "key item",
           .specs = SPECS_INSERTS),
-    BLOOM("bf.card", 2, READS, bf_card, "O(1)", "Returns the number of items added to a Bloom filter",
-          "key"),
+    BLOOM("bf.card", 2, READS, bf_card, "O(1)",
+          "Returns the number of items added to a Bloom filter", "key"),
     BLOOM("bf.debug", 2, READS, bf_debug, "O(N) where N is the number of parts",
           "Describes each part of a Bloom filter", "key"),
     BLOOM("bf.exists", 3, READS, bf_exists, ONE_ITEM,
           "Returns whether a Bloom filter may contain an item", "key item"),
     BLOOM("bf.info", -2, READS, bf_info, "O(1)", "Returns the sizes and counts of a Bloom filter",
           "key [CAPACITY | SIZE | FILTERS | ITEMS | EXPANSION]"),
-    BLOOM("bf.insert", -4, WRITES, bf_insert, ALL_ITEMS,
-          "Adds items to a Bloom filter, and creates it with the given options if necessary",
-          "key [CAPACITY capacity] [ERROR error-rate] [EXPANSION expansion] [NOCREATE] [NONSCALING] "
-          "ITEMS item [item ...]",
-          .specs = SPECS_INSERTS),
+    BLOOM(
+        "bf.insert", -4, WRITES, bf_insert, ALL_ITEMS,
+        "Adds items to a Bloom filter, and creates it with the given options if necessary",
+        "key [CAPACITY capacity] [ERROR error-rate] [EXPANSION expansion] [NOCREATE] [NONSCALING] "
+        "ITEMS item [item ...]",
+        .specs = SPECS_INSERTS),
     BLOOM("bf.loadchunk", 4, WRITES, bf_loadchunk, "O(N) where N is the size of the chunk",
           "Restores a chunk of a Bloom filter from BF.SCANDUMP", "key iterator chunk",
           .specs = SPECS_UPDATES),
     BLOOM("bf.madd", -3, WRITES, bf_madd, ALL_ITEMS,
-          "Adds items to a Bloom filter, and creates the filter if necessary", "key item [item ...]",
-          .specs = SPECS_INSERTS),
+          "Adds items to a Bloom filter, and creates the filter if necessary",
+          "key item [item ...]", .specs = SPECS_INSERTS),
     BLOOM("bf.mexists", -3, READS, bf_mexists, ALL_ITEMS,
           "Returns for each item whether a Bloom filter may contain it", "key item [item ...]"),
     BLOOM("bf.reserve", -4, WRITES | CMD_FAST, bf_reserve, "O(1)", "Creates an empty Bloom filter",
@@ -408,7 +411,7 @@ static const struct command bloom_commands[] = {
 };
 static const size_t bloom_command_count = COUNT_OF(bloom_commands);
 
-static const struct command_rows bloom_rows = {bloom_commands, &bloom_command_count, .group = "bf",
-                                               .title = "Bloom filters", .category = "@bloom",
-                                               .module = "bf", .module_version = 20802};
+static const struct command_rows bloom_rows = {
+    bloom_commands,       &bloom_command_count, .group = "bf",          .title = "Bloom filters",
+    .category = "@bloom", .module = "bf",       .module_version = 20802};
 EXTENSION_ADD(commands, bloom_rows);

@@ -5,8 +5,8 @@
 #include "rdb/module.h"
 #include "rdb/read_internal.h"
 
-#define VERSION_MIN       2 /* earlier filters have a 32-bit hash */
-#define OLD_EXPANSION     2 /* before BLOOM_TYPE_VERSION */
+#define VERSION_MIN   2 /* earlier filters have a 32-bit hash */
+#define OLD_EXPANSION 2 /* before BLOOM_TYPE_VERSION */
 
 static void expect(struct reader *r, enum rdb_module_code code)
 {

@@ -8,7 +8,7 @@
 #define HEADER_ROW      0
 #define PAGE_ROW(page)  (2 * (page) + 2)
 #define DELTA_ROW(page) (2 * (page) + 3)
-#define ITEM_NS 200 /* for the hash and the probes of an item, without rows */
+#define ITEM_NS         200 /* for the hash and the probes of an item, without rows */
 #define PAGE_NS         500 /* for each page of a long read or write, including its row */
 
 /* ---- rows ---- */
@@ -126,7 +126,8 @@ bool bloom_open(struct view *v, const struct object *o, struct bloom_filter *f)
 void bloom_create(struct view *v, const struct object *o, struct bytes header,
                   struct bloom_filter *f)
 {
-    *f = (struct bloom_filter){v, *o, *o, buf_copy(header), .header_changed = true, .changed = true};
+    *f =
+        (struct bloom_filter){v, *o, *o, buf_copy(header), .header_changed = true, .changed = true};
     f->o.type = OBJECT_BLOOM;
     f->o.maps = true;
     f->o.count = 1;
@@ -283,8 +284,8 @@ static void each_row(struct bloom_filter *f, uint64_t from, uint64_t to, view_ea
     if (!f->has_deltas) to = u64_min(to, f->pages_end * BLOOM_PAGE);
     if (from >= to) return;
     memcpy(lo, row_key(f, PAGE_ROW(from / BLOOM_PAGE)).data, sizeof lo);
-    (void)view_range(f->view, bytes_of(lo, sizeof lo), row_key(f, PAGE_ROW((to - 1) / BLOOM_PAGE + 1)),
-                     false, each, ctx);
+    (void)view_range(f->view, bytes_of(lo, sizeof lo),
+                     row_key(f, PAGE_ROW((to - 1) / BLOOM_PAGE + 1)), false, each, ctx);
 }
 
 struct page_walk {

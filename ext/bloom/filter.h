@@ -63,8 +63,8 @@ enum bloom_added {
 };
 enum bloom_added bloom_add(struct bloom_filter *f, struct bytes item);
 
-/* Calls `each` in order for the pages that have rows and overlap the array's bytes [from, to), until
- * it returns false. `at` is the page's offset in the array. */
+/* Calls `each` in order for the pages that have rows and overlap the array's bytes [from, to),
+ * until it returns false. `at` is the page's offset in the array. */
 typedef bool bloom_page_fn(void *ctx, uint64_t at, const uint8_t page[BLOOM_PAGE]);
 void bloom_each_page(struct bloom_filter *f, uint64_t from, uint64_t to, bloom_page_fn *each,
                      void *ctx);

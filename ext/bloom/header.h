@@ -55,8 +55,8 @@ uint64_t bloom_header_part_end(const struct bloom_header *h, uint64_t at);
  * that Redis 8 rejects, so that one filter cannot make an export unreadable. */
 const char *bloom_header_check(struct bytes header);
 
-/* Appends a part for `capacity` items with the error rate `error` to the header in `header`. Returns
- * false, and changes nothing, if the rate or a size is out of range. */
+/* Appends a part for `capacity` items with the error rate `error` to the header in `header`.
+ * Returns false, and changes nothing, if the rate or a size is out of range. */
 bool bloom_header_add_part(struct buf *header, uint64_t capacity, double error);
 
 /* Probe i of an item tests the bit (first + i * step) modulo the size of a part (Kirsch and

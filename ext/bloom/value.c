@@ -128,8 +128,9 @@ static void put_items(struct view *v, const struct object *o, struct value_items
     SCOPED_BUF text = {0};
     if (!bloom_open(v, o, &f)) return;
     const struct bloom_header *h = bloom_header_of(&f);
-    buf_printf(&text, "{\"items\":%llu,\"filters\":%u,\"bytes\":%llu}", (unsigned long long)h->items,
-               h->parts, (unsigned long long)bloom_header_array_bytes(h));
+    buf_printf(&text, "{\"items\":%llu,\"filters\":%u,\"bytes\":%llu}",
+               (unsigned long long)h->items, h->parts,
+               (unsigned long long)bloom_header_array_bytes(h));
     (void)value_items_put(to, buf_bytes(&text));
     bloom_end(&f, BYTES(""));
 }

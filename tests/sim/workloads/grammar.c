@@ -69,6 +69,11 @@ static const struct kind {
     {"number", "json", "#9 -#9 0.5", INTEGERS " " FLOATS},
     {"index start stop", "json", "0 0 1 -1 #9", INTEGERS},
     {"indent newline space", "json", "_ \t", STRINGS},
+    {"item", "bf", "m#9 m#200", STRINGS},
+    {"error-rate", "bf", "0.01 0.2 0.0001", FLOATS},
+    {"capacity expansion", "bf", "1 2 #9 #200", INTEGERS},
+    {"iterator", "bf", "0 1 #200 #2000", INTEGERS},
+    {"chunk", "bf", "m#9 @8 @100", STRINGS},
     {"index alias word property argument", "search", "m#2", STRINGS},
     {"query expression", "search", "* m#2 @m#2:{m1}", STRINGS},
     {"type", "search", "TAG NUMERIC TEXT", STRINGS},
@@ -105,7 +110,7 @@ static const struct kind {
      NULL, "m#2", STRINGS},
     {"pattern library-name-pattern", NULL, "* m* # nosort {a}string* {a}hash*->m1 *[1-3] m?",
      "[ [^ [a- \\ *\\ *-> ->* " STRINGS},
-    {"type", NULL, "string list hash set zset stream ReJSON-RL map", STRINGS},
+    {"type", NULL, "string list hash set zset stream ReJSON-RL MBbloom-- map", STRINGS},
     {"encoding", NULL, "u1 u8 i8 i#64 u#64 i64 u63", "u64 i65 i0 u-1 i4294967297 x _"},
     {"digest", NULL, "0123456789abcdef", STRINGS},
     {"script", NULL, "return(1) return{KEYS,ARGV} return(redis.call('type',KEYS[1]))", STRINGS},
@@ -172,6 +177,7 @@ static const struct type {
     {"json", "json",
      "redis.call('json.set',KEYS[1],'$','{\"a\":['..('1,'):rep(ARGV[1])..'[2]],\"n\":1,\"t\":true,"
      "\"o\":{\"n\":2},\"s\":\"'..('ab'):rep(ARGV[1]*200)..'\"}')"},
+    {"bf", "bloom", FILL("'bf.insert',KEYS[1],'capacity',ARGV[1]*9+1,'items','m'..i")},
 };
 #define TYPES (COUNT_OF(types))
 

@@ -9,7 +9,7 @@
 #include "redis/command/command.h"
 
 #define GRAMMAR_ROWS_MAX 1024
-#define GRAMMAR_KEYS     30
+#define GRAMMAR_KEYS     33
 /* With grammar.documents, hashes and JSON values have this many keys each, instead of three. */
 #define GRAMMAR_DOCUMENTS 12
 #define GRAMMAR_KEYS_MAX  (GRAMMAR_KEYS + 2 * (GRAMMAR_DOCUMENTS - 3))
