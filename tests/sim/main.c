@@ -31,7 +31,7 @@ struct settings {
     uint64_t seed, seeds, ticks, nodes, jobs, soak_hours, drift;
     int mode; /* an index in mode_names */
     const char *mode_names[SIM_EXTENSION + SIM_FEATURES_MAX + 1];
-    bool verbose, twice, first, quiet;
+    bool verbose, twice, first, quiet, unaimed;
     const char *require;
 };
 
@@ -63,6 +63,7 @@ static void failure_print(const struct settings *s, uint64_t seed, const struct 
     if (s->nodes) printf(" --nodes %llu", (unsigned long long)s->nodes);
     if (s->mode) printf(" --mode %s", s->mode_names[s->mode]);
     if (s->drift) printf(" --drift %llu", (unsigned long long)s->drift);
+    if (s->unaimed) printf(" --unaimed");
     if (r->class == SIM_NONDETERMINISM) printf(" --twice");
     printf("\n");
     (void)fflush(stdout);
@@ -405,6 +406,8 @@ static int simulate(int argc, char **argv)
          "maximum clock drift in parts per million (default: the bound that the nodes are "
          "configured with)",
          NULL},
+        {"unaimed", OPTION_FLAG, &s.unaimed, 0, 0, NULL, NULL,
+         "inject faults only at random times, and aim none at rare states", NULL},
         {"twice", OPTION_FLAG, &s.twice, 0, 0, NULL, NULL,
          "run each seed twice and fail if the runs differ", NULL},
         {"require", OPTION_TEXT, &s.require, 0, 0, NULL, "PATTERNS",
@@ -435,6 +438,7 @@ static int simulate(int argc, char **argv)
                                  .nodes = (uint32_t)s.nodes,
                                  .mode = (enum sim_mode)s.mode,
                                  .drift_ppm = (int32_t)s.drift,
+                                 .unaimed = s.unaimed,
                                  .verbose = s.verbose};
     if (s.mode >= SIM_EXTENSION) {
         s.run.mode = SIM_EXTENSION;

@@ -32,6 +32,7 @@ void member_fatal(void *ctx, const char *why)
 static void on_log_line(void *ctx, enum log_level level, const char *line)
 {
     const struct member *m = ctx;
+    members_observe_layout_line(m->s, line);
     if (level != LOG_LEVEL_ERROR) return;
     feeds_on_log_line(m->s->feeds, line);
     backup_workload_on_error(m->s->backup, m, line);

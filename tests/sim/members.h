@@ -44,7 +44,8 @@ struct faulty_engine {
     /* Probability, in parts per million, that flushing a memtable to the storage engine fails
      * because the simulated disk is full. */
     uint32_t full_ppm;
-    uint64_t debt_bytes; /* for engine_ops.debt_bytes */
+    uint64_t debt_bytes;  /* for engine_ops.debt_bytes */
+    uint64_t extra_bytes; /* added to engine_ops.disk_bytes */
     /* Probability, in parts per million, that flushing a memtable to the storage engine fails with
      * an injected I/O error, which makes the node exit. The value survives reopening the engine. */
     uint32_t fail_ppm;
@@ -483,9 +484,13 @@ void operator_free(struct operator* o);
 /* Lets the simulated administrator send random cluster management commands, such as removing a
  * node. Returns the time at which to call this function again. */
 uint64_t operator_poll(struct operator* o, uint64_t now);
+/* Makes the administrator request a change of nodes or groups at once. Returns false if the run has
+ * no administrator, or if it is waiting for a connection or a reply. */
+bool operator_interfere(struct operator* o);
 
 /* Updates the coverage counters for changes of the number of groups. */
 void members_observe_layout(struct sim *s);
+void members_observe_layout_line(struct sim *s, const char *log_line);
 
 /* ---- group indexes (checkers/group_index.c) ---- */
 

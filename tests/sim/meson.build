@@ -16,7 +16,7 @@ grammar_lib = static_library('grammar', 'workloads/grammar.c', include_directori
 
 # Simulated clusters with their workloads, fault injection and checks.
 sim_lib = static_library('synod_sim',
-  files('run.c', 'lanes.c', 'members.c', 'encryption.c', 'checkers/agreement.c', 'checkers/commit_log.c', 'checkers/cut_model.c', 'checkers/restore_points.c', 'faults/faulty_store.c', 'workloads/backup.c', 'faults/nemesis.c', 'faults/scenarios.c',
+  files('run.c', 'lanes.c', 'members.c', 'encryption.c', 'checkers/agreement.c', 'checkers/commit_log.c', 'checkers/cut_model.c', 'checkers/restore_points.c', 'faults/faulty_store.c', 'workloads/backup.c', 'faults/nemesis.c', 'faults/pressure.c', 'faults/rare_states.c', 'faults/scenarios.c',
   'faults/sick_leader.c', 'faults/aimed.c', 'checkers/batch_cases.c', 'checkers/readable_copy.c', 'workloads/registers.c', 'workloads/client.c', 'workloads/bank.c', 'workloads/db_snapshot.c', 'workloads/append.c', 'workloads/append_requests.c', 'workloads/append_replies.c', 'workloads/queue.c', 'workloads/cache.c', 'workloads/follow.c', 'workloads/readers.c', 'workloads/visibility.c', 'workloads/pubsub.c', 'workloads/overload.c', 'workloads/jobs.c', 'workloads/jobs_answers.c', 'workloads/jobs_sweep.c', 'faults/operator.c', 'checkers/convergence.c', 'checkers/balance.c', 'checkers/group_index.c', 'checkers/layout_cover.c', 'faults/faulty_engine.c', 'checkers/history.c'),
   files('workloads/general_copies.c', 'workloads/column_check.c', 'checkers/serial_copies.c', 'checkers/expiring_value.c'),
   files('workloads/general.c', 'checkers/sequential.c', 'checkers/serial_history.c', 'checkers/serial_replay.c'),

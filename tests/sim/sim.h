@@ -118,6 +118,7 @@ struct sim_options {
     /* Maximum deviation of a simulated clock's rate from true time, in parts per million. 0 selects
      * the drift bound that the nodes are configured to expect. */
     int32_t drift_ppm;
+    bool unaimed; /* faults occur only at random times (faults/rare_states.c) */
     bool verbose;
 };
 
@@ -194,7 +195,8 @@ struct sim_options {
     X(machine_configs)                                                                             \
     /* counters of changes of the number of groups */                                              \
     X(layout_runs) X(layouts_sharded) X(layouts_merged) X(layouts_requested)                       \
-    X(layout_trials) X(layout_drivers_changed)                                                     \
+    X(layout_trials) X(layout_drivers_changed) X(splits_for_load) X(splits_for_space)              \
+    X(activity_sets) X(rare_state_strikes) X(merge_during_removal) X(repair_during_erasure)        \
     /* counters of batches of transactions (checkers/batch_cases.h), first those of a              \
      * coordinator's death and of a participant's leader change in each step */                    \
     X(batch_death_lock) X(batch_death_execute) X(batch_death_validate) X(batch_death_commit)       \

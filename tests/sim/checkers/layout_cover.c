@@ -34,3 +34,11 @@ void members_observe_layout(struct sim *s)
     *seen =
         (struct layout_observation){row.settings.epoch, now->goal, driver ? driver : seen->driver};
 }
+
+/* The cluster map does not record the reason for a split. */
+void members_observe_layout_line(struct sim *s, const char *log_line)
+{
+    if (!strstr(log_line, "layout: splitting") && !strstr(log_line, "layout: changing")) return;
+    s->result->cover.splits_for_load += strstr(log_line, "% busy") != NULL;
+    s->result->cover.splits_for_space += strstr(log_line, "disk space") != NULL;
+}

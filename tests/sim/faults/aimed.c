@@ -87,6 +87,7 @@ void nemesis_after_iteration(struct nemesis *n, uint32_t host)
     if (s->faults_ended || host >= s->nodes || s->member[host].state != MEMBER_UP) return;
     outage_after_iteration(n, host);
     aim_at_freeze(n, host);
+    rare_states_observe(n, host);
     if (!n->aim.armed) return;
     for (uint32_t i = txn_inspect_batches(s->member[host].node, batch, SIM_BATCHES_MAX); i--;) {
         if (batch[i].step != n->aim.step) continue;

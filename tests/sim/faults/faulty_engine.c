@@ -163,7 +163,8 @@ static void faulty_engine_stats(struct engine *e, struct fields *out)
 
 static uint64_t faulty_engine_disk_bytes(struct engine *e)
 {
-    return faulty_engine_of(e)->inner->ops->disk_bytes(faulty_engine_of(e)->inner);
+    return faulty_engine_of(e)->inner->ops->disk_bytes(faulty_engine_of(e)->inner) +
+           faulty_engine_of(e)->extra_bytes;
 }
 
 static uint64_t faulty_engine_debt_bytes(struct engine *e)

@@ -19,7 +19,8 @@ enum fault_family {
     FAMILY_CLOCK = 8,
     FAMILY_MEMBERSHIP = 16,
     FAMILY_ZONES = 32,
-    FAMILY_LANES = 64
+    FAMILY_LANES = 64,
+    FAMILY_LAYOUT = 128
 };
 
 struct fault_kind {
@@ -62,7 +63,7 @@ static uint64_t duration(struct nemesis *n)
 static struct member *any_up(struct nemesis *n)
 {
     struct sim *s = n->s;
-    uint32_t from = (uint32_t)draw(n, 0, s->nodes - 1);
+    uint32_t from = n->focus && draw(n, 0, 3) ? n->focus->host : (uint32_t)draw(n, 0, s->nodes - 1);
     for (uint32_t i = 0; i < s->nodes; i++) {
         struct member *m = &s->member[(from + i) % s->nodes];
         if (m->state == MEMBER_UP) return m;
@@ -74,6 +75,7 @@ struct member *nemesis_leader(struct nemesis *n)
 {
     struct sim *s = n->s;
     uint32_t group = (uint32_t)draw(n, 0, s->groups - 1);
+    if (n->focus && draw(n, 0, 1)) return any_up(n);
     for (uint32_t i = 0; i < s->nodes; i++) {
         struct node_group_view v;
         struct member *m = &s->member[i];
@@ -877,18 +879,34 @@ static const struct fault_kind kinds[FAULTS] = {
     [FAULT_TWIN] = {"twin", FAMILY_CRASH, 200000, 5000, 2, inject_twin},
     [FAULT_MISSING_VOLUME] = {"missing-volume", FAMILY_DISK, 300000, 4000, 1,
                               inject_missing_volume},
+    [FAULT_LOAD] = {"load", FAMILY_LAYOUT, 700000, 2000, 3, inject_load},
+    [FAULT_SPACE_SHORTAGE] = {"space-shortage", FAMILY_LAYOUT, 700000, 1500, 3,
+                              inject_space_shortage},
 };
+
+static void inject(struct nemesis *n, enum fault f)
+{
+    if (n->outage.active || n->paused || n->s->growing) return;
+    world_hash_event(n->s->w, 'N', f, 0);
+    world_log(n->s->w, n->s->clients_host, "fault: %s%s", kinds[f].name, n->focus ? ", aimed" : "");
+    kinds[f].inject(n);
+}
+
+void nemesis_inject_any(struct nemesis *n)
+{
+    enum fault used[FAULTS];
+    uint32_t count = 0;
+    for (uint32_t f = 0; f < FAULTS; f++)
+        if (n->schedule[f].mean_ns) used[count++] = f;
+    if (count) inject(n, used[draw(n, 0, count - 1)]);
+}
 
 static void schedule_fire(void *ctx)
 {
     struct fault_schedule *c = ctx;
     struct nemesis *n = c->n;
     if (n->s->faults_ended || n->s->stop) return;
-    if (!n->outage.active && !n->paused && !n->s->growing) {
-        world_hash_event(n->s->w, 'N', c->fault, 0);
-        world_log(n->s->w, n->s->clients_host, "fault: %s", kinds[c->fault].name);
-        kinds[c->fault].inject(n);
-    }
+    inject(n, c->fault);
     world_after(n->s->w, draw(n, 1, 2 * c->mean_ns), schedule_fire, c);
 }
 
@@ -934,6 +952,7 @@ struct nemesis *nemesis_new(struct sim *s)
         if (kinds[f].family == FAMILY_LANES && s->first_lane == s->nodes) has = false;
         if (s->nodes < kinds[f].nodes_min) has = false;
         if (kinds[f].family == FAMILY_MEMBERSHIP && !sim_has(s, SIM_WITH_ELASTIC)) has = false;
+        if (kinds[f].family == FAMILY_LAYOUT && !sim_has(s, SIM_WITH_LAYOUT)) has = false;
         n->schedule[f] = (struct fault_schedule){n, f, has ? mean : 0};
         if (f == FAULT_LAST_COPY) others = n->random;
     }

@@ -62,6 +62,8 @@ enum fault {
     FAULT_CLONE,
     FAULT_TWIN,
     FAULT_MISSING_VOLUME,
+    FAULT_LOAD,
+    FAULT_SPACE_SHORTAGE,
     FAULTS,
 };
 
@@ -107,6 +109,26 @@ struct lasting_outage {
     bool active;           /* it is armed or has begun */
 };
 
+/* The work in progress that makes a state rare (rare_states.c). */
+enum activity {
+    ACTIVITY_ELECTION,
+    ACTIVITY_SPLIT,
+    ACTIVITY_MERGE,
+    ACTIVITY_MOVE,
+    ACTIVITY_INSTALL, /* of a snapshot */
+    ACTIVITY_FREEZE,  /* for a database snapshot */
+    ACTIVITY_REPAIR,
+    ACTIVITY_ERASURE,
+    ACTIVITY_REMOVAL, /* the node is draining */
+    ACTIVITIES
+};
+
+struct rare_states {
+    uint32_t of_host[SIM_NODES_MAX]; /* bit sets of enum activity */
+    uint64_t observe_at[SIM_NODES_MAX], strike_at;
+    uint32_t times[1 << ACTIVITIES]; /* how often an activity has begun and left this set */
+};
+
 struct nemesis {
     struct sim *s;
     struct prng random;
@@ -119,6 +141,8 @@ struct nemesis {
     struct stale_log_scenario stale;
     struct batch_aim aim;
     bool aims_at_freeze; /* a fault hits the next leader that freezes for a snapshot (aimed.c) */
+    struct rare_states rare;
+    struct member *focus; /* if not NULL, the victim of the fault that is being injected */
     struct lasting_outage outage;
     struct copy *copies; /* SIM_COPY_HOSTS of them, or NULL (copies.c) */
     bool paused;         /* no further fault begins (full_disks.c) */
@@ -185,6 +209,21 @@ void copies_free(struct nemesis *n);
 /* ---- Faults that are aimed at a batch of transactions or at a snapshot (aimed.c) ---- */
 void inject_batch_fault(struct nemesis *n);
 void inject_freeze_fault(struct nemesis *n);
+
+/* ---- Faults that are aimed at rare states (rare_states.c) ---- */
+/* Call after each event loop iteration of a running node. */
+void rare_states_observe(struct nemesis *n, uint32_t host);
+/* The mode failover chooses the times of its faults itself. */
+static inline bool nemesis_aims_at_states(const struct sim *s)
+{
+    return !s->options.unaimed && !s->fault_free && s->options.mode != SIM_FAILOVER;
+}
+/* Injects one of the faults that this run uses, unless faults are paused. */
+void nemesis_inject_any(struct nemesis *n);
+
+/* ---- Load and lack of space, which cause splits (pressure.c) ---- */
+void inject_load(struct nemesis *n);
+void inject_space_shortage(struct nemesis *n);
 
 /* ---- Faults of zones and of the routes between them (zone_faults.c) ---- */
 void inject_zone_cut(struct nemesis *n);

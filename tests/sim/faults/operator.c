@@ -430,6 +430,18 @@ uint64_t operator_poll(struct operator* o, uint64_t now)
     return o->next_at;
 }
 
+bool operator_interfere(struct operator* o)
+{
+    static const enum verb verbs[] = {VERB_MOVE, VERB_SPLIT, VERB_MERGE, VERB_MERGE,
+                                      VERB_LEAD, VERB_DRAIN, VERB_REMOVE};
+    if (!o->open || o->awaits_reply || o->switch_node) return false;
+    enum verb verb = verbs[draw(o, 0, COUNT_OF(verbs) - (sim_has(o->s, SIM_WITH_ELASTIC) ? 1 : 3))];
+    world_enter(o->s->w, o->s->clients_host);
+    verb <= VERB_WEIGH ? send_node_command(o, verb) : send_group_command(o, verb);
+    world_leave(o->s->w, o->s->clients_host);
+    return true;
+}
+
 struct operator* operator_new(struct sim *s)
 {
     static const uint32_t weight[VERBS] = {3, 2, 3, 1, 4, 3, 3, 2, 2};
@@ -441,7 +453,8 @@ struct operator* operator_new(struct sim *s)
     bool nodes_leave = sim_has(s, SIM_WITH_ELASTIC) && !s->fault_free;
     for (int v = nodes_leave ? 0 : VERB_WEIGH; v < VERBS; v++)
         all += o->chance[v] = draw(o, 0, 2) ? weight[v] : 0;
-    o->weighs_bytes = sim_has(s, SIM_WITH_ELASTIC) && hash_mix(s->options.seed ^ 0x62797465) % 2;
+    o->weighs_bytes = sim_has(s, SIM_WITH_ELASTIC) &&
+                      (sim_has(s, SIM_WITH_LAYOUT) || hash_mix(s->options.seed ^ 0x62797465) % 2);
     if (o->weighs_bytes) {
         all -= o->chance[VERB_WEIGH];
         o->chance[VERB_WEIGH] = 0;

@@ -195,7 +195,7 @@ static void io_wake_sim(struct io *io)
 static void io_loop_stats_sim(struct io *io, struct io_loop_stats *out)
 {
     if (!out) return;
-    out->cpu_ns = host_of(io)->cpu_ns;
+    out->cpu_ns = host_of(io)->cpu_ns + host_of(io)->cpu.extra_ns;
     out->busy_ns = host_of(io)->busy_ns;
 }
 

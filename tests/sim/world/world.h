@@ -96,6 +96,7 @@ struct world_cpu {
      * loop iteration add up to at most three times `stall_ns`. */
     uint32_t stall_ppm;
     uint64_t stall_ns;
+    uint64_t extra_ns;     /* CPU time that the loop's statistics include, but that took no time */
     uint64_t iteration_ns; /* maximum CPU time of one event loop iteration */
 };
 
