@@ -53,7 +53,8 @@ static const char set_usage[] =
 static bool is_cluster_setting(struct bytes name)
 {
     struct setting_key key;
-    return placement_setting_find(name) || (setting_find(name, &key) && key.row->help);
+    return placement_setting_find(name) ||
+           (setting_find(name, &key) && key.row->help && !key.row->node_only);
 }
 
 /* Prints a setting, or adds it to `all` if that is not NULL. */
@@ -140,8 +141,8 @@ int cmd_set(int argc, char **argv)
     struct option *names =
         mem_zalloc((PLACEMENT_SETTINGS + setting_id_count() + 1) * sizeof *names);
     for (size_t i = 0; i < PLACEMENT_SETTINGS; i++) names[i].name = placement_settings[i].name;
-    for (size_t i = 0; i < setting_id_count(); i++)
-        names[PLACEMENT_SETTINGS + i].name = setting_at(i)->name;
+    for (size_t i = 0, count = PLACEMENT_SETTINGS; i < setting_id_count(); i++)
+        if (!setting_at(i)->node_only) names[count++].name = setting_at(i)->name;
     int status = run_set(argc, argv, names);
     mem_free(names);
     return status;

@@ -446,6 +446,10 @@ static void finish_warning(struct redis_conf *r)
 
 int redis_conf_finish(struct redis_conf *r)
 {
+    SCOPED_BUF why = {0};
+    EXTENSION_FOR_EACH (setting_rows, rows)
+        if (rows->check && !rows->check(buf_bytes(&r->settings), &why))
+            return cli_usage(r->command, "%.*s", (int)why.size, (const char *)why.data);
     if (r->users.size && r->o->users_file)
         return cli_usage(r->command,
                          "`user` directives and acl-users cannot be combined with aclfile; move "

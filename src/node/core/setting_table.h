@@ -113,6 +113,7 @@ struct setting {
     bool zero_is_unlimited;     /* the same for 0 */
     bool per_database;          /* NAME-dbN is a separate value for database N */
     bool cluster_only;          /* a node's flags and config file may not give a value */
+    bool node_only;             /* only they may, because a client must not be able to change it */
     enum setting_bound bound;
     const char *help;   /* for the reference page; NULL: the setting has no effect in synod */
     const char *remedy; /* follows the reason for refusing a value; may be NULL */
@@ -127,6 +128,9 @@ extern const size_t inert_setting_count;
 struct setting_rows {
     const struct setting *row;
     size_t count;
+    /* Checks a node's own values, which are a list (ring/parameters.h), before it starts. Returns
+     * false after appending the reason to `why`. May be NULL. */
+    bool (*check)(struct bytes values, struct buf *why);
 };
 EXTENSION_LIST(setting_rows, struct setting_rows);
 

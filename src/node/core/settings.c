@@ -28,7 +28,8 @@ static void enforce_bounds(struct settings *all)
 {
     for (size_t id = 0; id < setting_id_count(); id++) {
         struct setting_value *v = &all->value[id];
-        if (setting_crosses_bound(setting_at(id), v->number, v->own_number))
+        if (setting_at(id)->node_only ||
+            setting_crosses_bound(setting_at(id), v->number, v->own_number))
             v->number = v->own_number, v->text = v->own_text;
     }
 }

@@ -231,7 +231,7 @@ static size_t host_setting_find(const struct node *n, struct bytes name)
 static void describe_setting(const struct setting *s, struct buf *out)
 {
     if (!s->help) return buf_printf(out, "%s\tignored\t%s\n", s->name, s->initial);
-    buf_printf(out, "%s\tcluster\t%s", s->name, s->help);
+    buf_printf(out, "%s\t%s\t%s", s->name, s->node_only ? "read-only" : "cluster", s->help);
     if (s->kind == SETTING_INTEGER && s->max && s->max < INT32_MAX)
         buf_printf(out, " Range: %lld to %lld.", (long long)s->min, (long long)s->max);
     if (s->bound == SETTING_AT_MOST_OWN)
@@ -455,6 +455,10 @@ static bool add_setting(struct node *n, struct change *c, const struct setting_k
                         struct bytes value)
 {
     int64_t clients;
+    if (key->row->node_only)
+        return bytes_equal(value, settings_lookup(n, key->row, bytes_str(key->name))) ||
+               refuse(c, "can't set immutable config. Put it into each node's file, and restart "
+                         "the nodes one at a time.");
     if (key->db >= node_databases(n)) return refuse(c, "there is no such database");
     if (key->row == &setting_table[SETTING_CLIENTS_MAX] && bytes_to_i64(value, &clients) &&
         clients > setting_clients_limit(n))
