@@ -10,6 +10,7 @@
 #include "cli/terminal.h"
 #include "redis/protocol/reply_parse.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <netdb.h>
@@ -27,6 +28,7 @@
 
 #define RECEIVE_BYTES    (256u << 10)
 #define PROBE_TIMEOUT_MS 1000
+#define TOKEN_SIZE       (16u << 10) /* A node accepts no longer request before AUTH. */
 #define QUOTED_BYTES_MIN 6 /* A reply with this much of a password counts as quoting it. */
 
 struct client_arrays {
@@ -295,11 +297,34 @@ struct client *client_connect_as(const char *address, const struct client_login 
     return NULL;
 }
 
+/* Returns NULL, or the reason for the failure. */
+static const char *read_token(const char *path, char token[TOKEN_SIZE])
+{
+    FILE *f = fopen(path, "re");
+    if (!f) return strerror(errno);
+    size_t size = fread(token, 1, TOKEN_SIZE, f);
+    const char *why = ferror(f) ? strerror(errno) : size == TOKEN_SIZE ? "it is too long" : NULL;
+    fclose(f);
+    if (why) return why;
+    while (size && isspace((unsigned char)token[size - 1])) size--;
+    token[size] = 0;
+    return size ? NULL : "it is empty";
+}
+
 struct client *client_connect(const char *address, uint32_t timeout_ms, char *error,
                               size_t error_size)
 {
+    char token[TOKEN_SIZE];
+    const char *file = client_variable("SYNOD_TOKEN_FILE");
+    const char *why = file ? read_token(file, token) : NULL;
+    if (why) {
+        /* The variable is not quoted, because it may hold the token itself by mistake. */
+        snprintf(error, error_size, "cannot read the file that SYNOD_TOKEN_FILE names: %s", why);
+        return NULL;
+    }
     const struct client_login login = {.user = client_variable("SYNOD_USER"),
-                                       .password = client_variable("SYNOD_PASSWORD"),
+                                       .password = file ? token : client_variable("SYNOD_PASSWORD"),
+                                       .password_advice = file ? "check SYNOD_TOKEN_FILE" : NULL,
                                        .tls = client_variable("SYNOD_CACERT") != NULL,
                                        .cacert = client_variable("SYNOD_CACERT"),
                                        .cert = client_variable("SYNOD_CERT")};

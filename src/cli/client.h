@@ -39,6 +39,7 @@ struct client;
 /* Connects to "host:port" within timeout_ms. The same timeout later limits each client_flush and
  * client_call. These environment variables apply:
  * - SYNOD_PASSWORD: authenticates with this password, as SYNOD_USER or as the default user.
+ * - SYNOD_TOKEN_FILE: sends this file's content instead. Each call reads it, because it may change.
  * - SYNOD_CACERT: uses TLS, and verifies the server against this CA certificate file.
  * - SYNOD_CERT: presents the client certificate and private key in this file.
  * Returns NULL on failure, with a one-line message in `error`. */

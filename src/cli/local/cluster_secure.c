@@ -46,7 +46,7 @@ bool cluster_use_credentials(const struct cluster *c)
     if (f) fclose(f);
     snprintf(path, sizeof path, "%s/secure/ca.crt", c->dir);
     return secure && !setenv("SYNOD_CACERT", path, 1) && !setenv("SYNOD_USER", "admin", 1) &&
-           !setenv("SYNOD_PASSWORD", password, 1);
+           !setenv("SYNOD_PASSWORD", password, 1) && !unsetenv("SYNOD_TOKEN_FILE");
 }
 
 void cluster_print_credentials(const struct cluster *c)

@@ -225,6 +225,7 @@ static int read_file(struct reading *r, enum directive_source source, const char
 static bool is_foreign_variable(const char *entry)
 {
     static const char *const patterns[] = {"PASSWORD=*",
+                                           "TOKEN_FILE=*",
                                            "USER=*",
                                            "CACERT=*",
                                            "CERT=*",
