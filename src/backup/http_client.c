@@ -67,10 +67,11 @@ static bool libcurl_load(struct libcurl *curl, struct object_error *error)
         cause = "the installed version is older";
     else if (found && curl->global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK)
         return true;
-    object_fail(error,
-                "an S3 target needs libcurl 7.88 or later, which cannot be loaded (%s); on Debian, "
-                "install the packages libcurl4 and ca-certificates",
-                cause);
+    object_fail(
+        error,
+        "an HTTP request needs libcurl 7.88 or later, which cannot be loaded (%s); on Debian, "
+        "install the packages libcurl4 and ca-certificates",
+        cause);
     return false;
 }
 
@@ -218,11 +219,13 @@ static enum http_outcome outcome_of(struct http_client *c, const struct transfer
     if (t->too_large) return t->call->status == 200 ? HTTP_TOO_LARGE : HTTP_REPLIED;
     if (atomic_load(c->options.cancelled)) return HTTP_CANCELLED;
     bool certificate = code == CURLE_PEER_FAILED_VERIFICATION || code == CURLE_SSL_CACERT_BADFILE;
-    object_fail(error, "%s; %s", *t->detail ? t->detail : c->curl.easy_strerror(code),
-                certificate        ? "check the endpoint's name, and set AWS_CA_BUNDLE to the "
-                                     "certificate of its CA"
-                : t->call->signing ? "check the S3 endpoint and the network"
-                                   : "check the endpoint and the network");
+    const char *cause = *t->detail ? t->detail : c->curl.easy_strerror(code);
+    if (certificate)
+        object_fail(error, "%s; check the endpoint's name, and set %s to the certificate of its CA",
+                    cause, c->options.ca_option);
+    else
+        object_fail(error, "%s; check the %sendpoint and the network", cause,
+                    t->call->signing ? "S3 " : "");
     return certificate || code == CURLE_URL_MALFORMAT ? HTTP_PERMANENT : HTTP_TRANSIENT;
 }
 

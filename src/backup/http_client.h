@@ -1,4 +1,4 @@
-/* A blocking HTTP client for the S3 store, with signing, connection reuse and prompt cancellation.
+/* A blocking HTTP client, with signing for S3, connection reuse and prompt cancellation.
  *
  * It uses libcurl, which it loads with dlopen. libcurl brings about 30 shared libraries with it,
  * which every start of synod would otherwise load, and which the release tarball could not link
@@ -17,6 +17,7 @@ struct http_client_options {
     const char *ca_file;          /* NULL: the system's certificates */
     uint32_t stall_timeout_s;     /* limits connecting, and transfers below 1 KiB/s */
     const atomic_bool *cancelled; /* ends all requests when it becomes true */
+    const char *ca_option;        /* names the source of `ca_file` in errors */
 };
 
 struct http_call {

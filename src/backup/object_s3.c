@@ -502,8 +502,10 @@ struct object_store *object_s3_open(const struct target_options *o, struct objec
         (s->credentials = s3_credentials_new(&credentials, error)) && parse_endpoint(s, o, error) &&
         parse_sts_endpoint(s, o->s3_profile, error)) {
         snprintf(s->signing, sizeof s->signing, "aws:amz:%s:s3", s->region);
-        struct http_client_options http = {
-            .ca_file = s->ca_file, .stall_timeout_s = stall_s, .cancelled = &s->store.cancelled};
+        struct http_client_options http = {.ca_file = s->ca_file,
+                                           .stall_timeout_s = stall_s,
+                                           .cancelled = &s->store.cancelled,
+                                           .ca_option = "AWS_CA_BUNDLE"};
         s->http = http_client_new(&http, error);
     }
     if (s->http) return &s->store;

@@ -18,7 +18,7 @@ cli_main = files(
   'admin/set_cmd.c', 'admin/wal_cmd.c', 'job/job_cmd.c', 'local/cluster_cmd.c',
   'completion.c', 'main.c', 'server/bugs.c', 'server/quarantine.c', 'server/run.c', 'server/security.c',
   'server/encryption.c', 'server/rescue_file.c', 'server/redis_files.c', 'server/server_cmd.c',
-  'server/lanes.c', 'server/supervisor.c')
+  'server/fetch.c', 'server/lanes.c', 'server/supervisor.c')
 cli_main += files('backup/backup_args.c', 'backup/backup_cmd.c', 'backup/create.c', 'backup/list.c',
   'backup/prune.c', 'backup/verify_cmd.c')
 cli_main += files('backup/restore_cmd.c', 'backup/restore_dir.c', 'backup/restore_layout.c', 'backup/standby_cmd.c')

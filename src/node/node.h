@@ -118,6 +118,20 @@ struct node_process_usage {
     uint64_t pid, resident_bytes_max, cpu_user_us, cpu_system_us;
 };
 
+/* A request for a small document from outside the cluster. */
+struct node_fetch {
+    const char *url;         /* of HTTP or HTTPS, or the absolute path of a file */
+    const char *ca_file;     /* NULL: the system's certificates */
+    const char *ca_option;   /* the option that sets `ca_file`, for errors */
+    const char *bearer_file; /* holds the value for "Authorization: Bearer"; may be NULL */
+    size_t bytes_max;
+
+    /* Results. */
+    struct buf body; /* the caller frees it, also after a failure */
+    int status;      /* of the HTTP reply, or 0 if there was none */
+    char error[1024];
+};
+
 struct node_callbacks {
     log_line_fn *log_line; /* receives each operator log line; may be NULL */
     /* Callback that receives each line of the security audit log: JSON, including the newline. May
@@ -141,6 +155,9 @@ struct node_callbacks {
      * Returns 0 if none is left, 1 if some is too recent, or a negative errno. Blocks; a pool
      * thread calls it, and only while node_config.has_set_aside is true. */
     int (*delete_set_aside)(void *ctx, int64_t age_min_s);
+    /* Fetches a document, without retries or redirects. Returns false with f->error set. Blocks, so
+     * call it from an io_work with `remote` set. May be NULL. */
+    bool (*fetch)(void *ctx, struct node_fetch *f);
     /* Hook for the simulator's correctness checks: this node has applied a committed log entry
      * (`valid` is true), or skipped it because it was computed from outdated state. May be NULL. */
     void (*on_applied)(void *ctx, uint32_t group, const struct paxos_entry *entry, bool valid,

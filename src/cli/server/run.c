@@ -11,6 +11,7 @@
 #include "cli/server/bugs.h"
 #include "cli/server/cgroup.h"
 #include "cli/server/encryption.h"
+#include "cli/server/fetch.h"
 #include "cli/server/host_file.h"
 #include "cli/server/lanes.h"
 #include "cli/server/log_limit.h"
@@ -672,6 +673,7 @@ static bool server_open(struct server *s, struct server_options *o, char *error,
         .callbacks.delete_set_aside = delete_set_aside,
         .callbacks.log_line = log_line,
         .callbacks.fatal = fatal,
+        .callbacks.fetch = fetch_document,
         .callbacks.restart = restart,
         .callbacks.removed = o->lanes.count ? lane_removed : NULL,
         .wal_segment_bytes = o->wal_segment,
