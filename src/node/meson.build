@@ -173,6 +173,7 @@ node_sources = files(
   'frontend/http_request.c',
   'frontend/idempotency.c',
   'frontend/lane_repeat.c',
+  'frontend/login.c',
   'frontend/multi.c',
   'frontend/multi_tail.c',
   'frontend/pipeline_order.c',

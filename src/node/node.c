@@ -313,6 +313,7 @@ static void init_lists(struct node *n)
     list_init(&n->cluster.join_requests);
     list_init(&n->cluster.handshake.pending);
     list_init(&n->access.monitors);
+    list_init(&n->access.ended_logins);
     list_init(&n->frontend.http_clients);
     list_init(&n->replicas.traces);
     list_init(&n->transport.with_output);

@@ -140,11 +140,12 @@ endforeach
 test('node/test_no_indexer.c', executable('unit_no_indexer', 'test_no_indexer.c', link_with: cluster_lib,
   include_directories: test_inc, dependencies: cluster_dependencies), args: 'test_no_indexer.c', kwargs: unit_test)
 
-# These files wrap the listed functions. test_feature_table.c replaces the table of features.
+# These files wrap the listed functions. test_feature_table.c and test_login.c replace the table of features.
 # test_commands.c is a fuzzer, which the builds with sanitizers need without the other files.
 foreach name, functions : {
   'commands': [],
   'feature_table': [],
+  'login': [],
   'job_task': ['job_send', 'router_send'],
   'proportion': ['view_get', 'memtable_next', 'memtable_prev', 'memtable_get', 'keys_database_bit', 'layers_shadow_estimate'],
   'read_ahead': ['layers_pin_range'],

@@ -26,6 +26,7 @@ struct gather_report;   /* frontend/client_bus.h */
 struct http_service;    /* frontend/http_service.h */
 struct json_t;
 struct local_handler; /* frontend/server_commands.h */
+struct login_attempt; /* frontend/login.h */
 struct leader_hooks;  /* replica/leader_hooks.h */
 struct log_hooks;     /* replica/log_hooks.h */
 struct port_role;     /* frontend/port_role.h */
@@ -150,6 +151,10 @@ struct feature {
     /* Handles a notice or a call of the client bus (frontend/client_bus.h). Returns false, without
      * reading from `r`, if the notice is not the feature's. Sets r->bad if it is malformed. */
     bool (*on_notice)(struct peer *p, uint8_t message, struct reader *r);
+    /* Checks the secret of an AUTH, a HELLO or an HTTP request, before it is tried as a password.
+     * Returns false if the secret is not of the feature's kind. Any client can cause a call, so the
+     * feature must limit the work for wrong secrets. */
+    bool (*log_in)(struct node *n, struct login_attempt *a);
     /* The node's users have changed from `old`. This may also be called before `init`. */
     void (*users_changed)(struct node *n, const struct users *old);
     /* Adds to the status that this node sends to the other nodes. */

@@ -70,6 +70,8 @@ struct access { /* client authentication (auth.c), audit log and MONITOR (audit.
     struct client *current_client; /* client whose permissions are being checked; NULL: a script */
     struct acl_log_entry *denials; /* ACL LOG, newest first */
     uint64_t denial_id;
+    struct list ended_logins; /* of the clients that are about to be closed (frontend/login.h) */
+    uint64_t login_closes;    /* connections that were closed because their login had ended */
     struct list monitors;
     bool monitored; /* another node has MONITOR clients */
 };

@@ -3,6 +3,7 @@
 #include "base/array.h"
 #include "base/assert.h"
 #include "node/frontend/frontend.h"
+#include "node/frontend/login.h"
 
 #include <jansson.h>
 
@@ -59,6 +60,7 @@ static void write_line(struct node *n, const struct client *c, const struct user
         put_field(line, "db", json_integer(db));
         put_field(line, "user", string_of(bytes_str(u ? u->name : "")));
     }
+    if (c && c->login) put_field(line, "subject", string_of(bytes_str(c->login->login.subject)));
     put_field(line, "what", take_args);
     int error = json_dump_callback(line, append_text, &text, JSON_COMPACT | JSON_ENSURE_ASCII);
     ASSERT(!error);

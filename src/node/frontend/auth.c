@@ -1,5 +1,6 @@
 /* Authentication: determines the user of a connection. Permissions are checked by
  * redis/command/admission.h. */
+#include "node/frontend/login.h"
 #include "node/frontend/observer.h"
 #include "node/frontend/users_file.h"
 #include "node/frontend/reserved.h"
@@ -19,6 +20,9 @@
 #define ERR_USER_CLIENTS                                                                           \
     "ERR max number of clients reached for this user; close other connections or raise the "       \
     "user's maxclients"
+#define ERR_NO_PASSWORD                                                                            \
+    "ERR AUTH <password> called without any password configured for the default user. Are you "    \
+    "sure your configuration is correct?"
 
 void auth_hash(struct bytes password, struct buf *out)
 {
@@ -84,6 +88,7 @@ void auth_begin(struct client *c)
 {
     struct user *u = certificate_user(c->node, c->conn);
     auth_end(c);
+    login_set(c, NULL);
     set_user(c, u ? u : default_user(c->node), u && !is_at_client_limit(u));
 }
 
@@ -95,6 +100,12 @@ static bool has_password(const struct user *u, struct bytes password)
     for (size_t at = 0; at < u->hashes.size; at += USER_HASH_SIZE)
         has |= CRYPTO_memcmp(u->hashes.data + at, hash.data, USER_HASH_SIZE) == 0;
     return has;
+}
+
+static void log_denial(struct node *n, const struct user *u)
+{
+    acl_log_add(n, n->access.current_client, bytes_str(u->name),
+                &(struct denial){DENIED_AUTH, .name = BYTES("AUTH")}, "toplevel");
 }
 
 struct user *auth_identify(struct node *n, const struct io_conn *conn, struct bytes name,
@@ -120,10 +131,23 @@ struct user *auth_identify(struct node *n, const struct io_conn *conn, struct by
     g->from = from;
     *until = (*until > n->now ? *until : n->now) + FAILED_AUTH_COST_NS;
     *error = "WRONGPASS invalid username-password pair or user is disabled.";
-    /* An unknown user name is not logged, because it may be a password. */
-    acl_log_add(n, a->current_client, bytes_str(u->name),
-                &(struct denial){DENIED_AUTH, .name = BYTES("AUTH")}, "toplevel");
+    log_denial(n, u); /* An unknown user name is not logged, because it may be a password. */
     return NULL;
+}
+
+bool auth_ask_features(struct node *n, struct login_attempt *a)
+{
+    if (!login_offer(n, a)) return false;
+    if (!a->user && !a->must_wait) log_denial(n, &n->access.users->unknown_user);
+    return true;
+}
+
+void auth_check_secret(struct node *n, struct login_attempt *a)
+{
+    const char *error;
+    if (auth_ask_features(n, a)) return;
+    a->user = auth_identify(n, a->conn, a->name, a->secret, &error);
+    if (!a->user) snprintf(a->error, sizeof a->error, "%s", error);
 }
 
 static bool has_no_room(const struct client *c, const struct user *u)
@@ -138,14 +162,19 @@ const char *auth_assume(struct client *c, struct user *u)
     return NULL;
 }
 
-bool auth_login(struct client *c, struct bytes user, struct bytes password, struct reply *out)
+bool auth_login(struct client *c, const struct bytes *user, struct bytes secret, struct reply *out)
 {
-    const char *error;
+    struct login_attempt a = {c->conn, user ? *user : BYTES("default"), secret,
+                              .is_logged_in = !c->needs_auth};
     c->node->access.current_client = c;
-    struct user *u = auth_identify(c->node, c->conn, user, password, &error);
+    if (user || !default_user(c->node)->nopass)
+        auth_check_secret(c->node, &a);
+    else if (!auth_ask_features(c->node, &a))
+        strcpy(a.error, ERR_NO_PASSWORD);
     c->node->access.current_client = NULL;
+    struct user *u = a.user;
     if (!u) {
-        reply_error(out, error);
+        a.must_wait ? client_stall(c, CLIENT_WAIT_LOGIN) : reply_error(out, a.error);
         return false;
     }
     if (has_no_room(c, u)) {
@@ -159,7 +188,8 @@ bool auth_login(struct client *c, struct bytes user, struct bytes password, stru
         return false;
     }
     if (c->reserved && u != c->user) reserved_set(c, RESERVED_PROBATION);
-    set_user(c, u, !u->nopass);
+    set_user(c, u, a.login.ends_ms || !u->nopass);
+    login_set(c, &a.login);
     audit_event(c->node, c, "auth", NULL, 0);
     if (u == &c->node->access.rescue_user)
         node_log(c->node, LOG_LEVEL_WARN,

@@ -11,6 +11,7 @@
  * input. A client that reaches that limit and reads no reply for CLIENT_STUCK_NS is deadlocked, so
  * its connection is closed. */
 #include "node/frontend/client_bus.h"
+#include "node/frontend/login.h"
 #include "node/frontend/observer.h"
 #include "node/frontend/pipeline_order.h"
 #include "node/frontend/reserved.h"
@@ -272,6 +273,11 @@ static void client_destroy(struct client *c)
     }
     reserved_set(c, RESERVED_NO);
     if (!n->lifecycle.dead) publish_order_client_gone(c);
+    if (login_has_ended(c) && !n->lifecycle.dead) {
+        n->access.login_closes++;
+        audit_event(n, c, "login-ended", NULL, 0);
+    }
+    login_set(c, NULL);
     request_client_gone(n, c);
     user_memory_forget(c);
     auth_end(c);
@@ -400,6 +406,11 @@ static size_t dispatch_input(struct client *c, struct bytes in)
             break;
         }
         if (!parse_next(c)) break;
+        if (login_excludes_command(c)) {
+            c->closing = true;
+            window_finish(c, false);
+            break;
+        }
         bool taken = !c->args.count || dispatch_command(c, w.command);
         if (taken)
             c->requests.held_since = c->requests.began_at = 0;
@@ -425,6 +436,10 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
     node_begin_event(n);
     io_set_activity(n->io, "reading client commands", UINT32_MAX);
     if (!c) return in.size; /* the connection was rejected and is closing */
+    if (login_has_ended(c)) {
+        login_search_input(c, in);
+        if (client_wait_reason(c)) return client_update_pause(c), 0; /* see close_after_login */
+    }
     client_requeue_lost(c);
     cluster_config_admit(c);
     c->active_at = n->now;
@@ -530,8 +545,27 @@ static bool is_recheck_due(const struct client *c)
     return (c->node->now / CLIENTS_TICK_NS + c->id) % 16 == 0;
 }
 
+/* Takes the next step towards closing a client whose login has ended (login.h). */
+static void close_after_login(struct client *c)
+{
+    const struct client_login *l = c->login;
+    if (c->node->now - l->ends_at >= LOGIN_DRAIN_NS) return client_disconnect(c, false);
+    node_schedule_tick(c->node, c->node->now);
+    if (!l->was_searched && !c->closing && c->conn->input_bytes && client_wait_reason(c)) {
+        c->paused = false; /* so that client_data sees the input, and pauses the client again */
+        io_conn_pause(c->conn, false);
+    } else if (blocked_is_waiting(client_first_request(c))) {
+        client_disconnect(c, true);
+    } else if (!c->exec_tail && (c->in_bytes >= l->input_end || c->args.expected)) {
+        c->closing = true;
+        client_flush_replies(c);
+    }
+}
+
 void clients_tick(struct node *n)
 {
+    LIST_FOR_EACH_SAFE (struct client_login, l, &n->access.ended_logins, link)
+        close_after_login(l->client);
     user_memory_tick(n);
     clients_unpause(n);
     if (!node_every(n, &n->clients.tick_at, CLIENTS_TICK_NS)) return;

@@ -68,6 +68,9 @@ bool dispatch_admits(struct client *c, uint8_t db, const struct command *cmd,
                                   .user = c->user_id ? c->user : NULL,
                                   .db = db,
                                   .scripting_disabled = n->config.scripting_disabled};
+    /* Otherwise a subscriber in RESP2 could renew its login only by missing messages. */
+    if (admission.subscribed && c->login && bytes_equal_nocase(a->v[0], "auth"))
+        admission.subscribed = false;
     if (c->multi && multi_count(c) >= 0) admission.source = ADMISSION_MULTI;
     if (c->session) {
         admission.source = ADMISSION_BEGIN;
@@ -462,7 +465,7 @@ static enum resolve_result start(struct client *c, const struct command *cmd,
 static inline bool finish(struct client *c, uint32_t answers, size_t before)
 {
     if (c->replies.count == answers) {
-        if (c->read_index.repeats) return false;
+        if (c->read_index.repeats || c->wait == CLIENT_WAIT_LOGIN) return false;
         client_queue_reply(c, BARRIER_NONE, before);
     }
     return true;

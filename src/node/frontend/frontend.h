@@ -84,6 +84,10 @@ void auth_end(struct client *c);
  * static error reply. Failed attempts are rate-limited per address and user name. */
 struct user *auth_identify(struct node *n, const struct io_conn *conn, struct bytes name,
                            struct bytes password, const char **error);
+/* Like login_offer (login.h), but also records a rejection in ACL LOG. */
+bool auth_ask_features(struct node *n, struct login_attempt *a);
+/* Sets the results of *a, from a feature that recognizes the secret or else from auth_identify. */
+void auth_check_secret(struct node *n, struct login_attempt *a);
 /* Returns the bytes of buffer memory that this client may use: its ACL user's limit (maxbytes),
  * divided equally among that user's connections. Returns SIZE_MAX if the user has no such limit. */
 static inline size_t auth_client_bytes_max(const struct client *c)
@@ -95,9 +99,10 @@ static inline size_t auth_client_bytes_max(const struct client *c)
  * must have such a limit. Returns false, and counts nothing, if the limit is reached and the client
  * must wait. */
 bool auth_rate_limit_admit(struct client *c);
-/* Authenticates the client as `user`, for AUTH and HELLO. On failure, writes an error to `out`,
- * leaves the client's user unchanged and returns false. */
-bool auth_login(struct client *c, struct bytes user, struct bytes password, struct reply *out);
+/* Authenticates the client, for AUTH and HELLO. `user` is NULL if the command names none. Returns
+ * false, and leaves the client's user unchanged, after writing an error to `out` or stalling the
+ * client with CLIENT_WAIT_LOGIN. */
+bool auth_login(struct client *c, const struct bytes *user, struct bytes secret, struct reply *out);
 /* Makes `u`, which the caller has authenticated, the user of a new client. Returns NULL, or a
  * static error reply if the user has too many connections. */
 const char *auth_assume(struct client *c, struct user *u);

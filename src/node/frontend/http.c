@@ -2,6 +2,7 @@
  * requires a user that may run INFO. Each connection serves one request. This subset of HTTP needs
  * no library, and running it over io.h gives it the node's TLS. */
 #include "node/frontend/frontend.h"
+#include "node/frontend/login.h"
 #include "node/frontend/report_hooks.h"
 #include "node/frontend/http_service.h"
 #include "node/core/feature.h"
@@ -73,18 +74,19 @@ static void opened(void *ctx, struct io_conn *conn)
     io_conn_set_limit(conn, HEAD_MAX);
 }
 
-/* Returns the user of a request from its Basic authorization header (RFC 7617), or the connection's
- * implicit user if there is no such header. Returns NULL if authentication fails. */
+/* Returns the user of a request from its Basic authorization header (RFC 7617), or from a Bearer
+ * header (RFC 6750) that a feature recognizes, or else the connection's implicit user. Returns NULL
+ * if authentication fails. */
 static const struct user *user_of(struct node *n, const struct io_conn *conn,
                                   const struct http_request *r)
 {
-    struct bytes base64 = http_credentials(r, "basic"), name, password;
+    struct bytes base64 = http_credentials(r, "basic");
+    struct login_attempt a = {conn, BYTES("default"), http_credentials(r, "bearer")};
     SCOPED_BUF decoded = {0};
-    const char *error;
+    if (a.secret.data && auth_ask_features(n, &a)) return a.user;
     if (!base64.data) return auth_implicit_user(n, conn);
-    return http_basic_decode(base64, &decoded, &name, &password)
-               ? auth_identify(n, conn, name, password, &error)
-               : NULL;
+    if (http_basic_decode(base64, &decoded, &a.name, &a.secret)) auth_check_secret(n, &a);
+    return a.user;
 }
 
 static const char *run_check(struct node *n, bool (*check)(struct node *, struct stop_verdict *),

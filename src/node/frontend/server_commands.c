@@ -2,6 +2,7 @@
  * command's full name. Larger families, such as INFO and CLUSTER, have their own files. */
 #include "node/core/feature.h"
 #include "node/frontend/client_bus.h"
+#include "node/frontend/login.h"
 #include "node/frontend/report_hooks.h"
 #include "node/core/settings.h"
 #include "node/frontend/server_commands.h"
@@ -142,11 +143,9 @@ static void local_auth(struct local_context *l)
 {
     if (l->a->count > 3)
         reply_error(l->out, ERR_SYNTAX);
-    else if (l->a->count == 2 && l->n->access.users->user[0]->nopass)
-        reply_error(l->out, "ERR AUTH <password> called without any password configured for the "
-                            "default user. Are you sure your configuration is correct?");
-    else if (auth_login(l->c, l->a->count == 3 ? l->a->v[1] : BYTES("default"),
-                        l->a->v[l->a->count - 1], l->out))
+    else if (login_was_renewed_by_command(l->c) ||
+             auth_login(l->c, l->a->count == 3 ? &l->a->v[1] : NULL, l->a->v[l->a->count - 1],
+                        l->out))
         reply_ok(l->out);
 }
 
@@ -212,7 +211,7 @@ static void local_hello(struct local_context *l)
             return;
         }
     }
-    if (auth && !auth_login(c, l->a->v[auth + 1], l->a->v[auth + 2], l->out)) return;
+    if (auth && !auth_login(c, &l->a->v[auth + 1], l->a->v[auth + 2], l->out)) return;
     if (c->needs_auth) {
         reply_failf(l->out, FAILURE_NOAUTH,
                     "HELLO must be called with the client already authenticated, otherwise "

@@ -188,12 +188,13 @@ struct client {
     struct client_output output;
     uint8_t reply_mode, handoff;
     bool readonly, no_evict, no_touch;
-    struct user *user;     /* points into node->access */
-    uint32_t follow_epoch; /* set by SYNOD FOLLOW ATTACH; 0 for an ordinary connection */
-    uint32_t user_id;      /* from users_request_id */
-    bool authenticated;    /* it has authenticated as `user` */
-    bool needs_auth;       /* it must authenticate before it may run commands */
-    uint8_t reserved;      /* enum reserved_state (frontend/reserved.h); 0 within maxclients */
+    struct user *user;          /* points into node->access */
+    uint32_t follow_epoch;      /* set by SYNOD FOLLOW ATTACH; 0 for an ordinary connection */
+    uint32_t user_id;           /* from users_request_id */
+    bool authenticated;         /* it has authenticated as `user` */
+    bool needs_auth;            /* it must authenticate before it may run commands */
+    struct client_login *login; /* frontend/login.h; NULL if its login never ends */
+    uint8_t reserved;           /* enum reserved_state (frontend/reserved.h); 0 within maxclients */
     /* If not NULL, the reason why the client's connection is about to be closed. The client then
      * gets no more output. */
     const char *close_reason;

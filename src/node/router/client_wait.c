@@ -115,6 +115,7 @@ const char *client_wait_name(enum client_wait reason)
         [CLIENT_WAIT_EARLY_COMMAND] = "early-command",
         [CLIENT_WAIT_PAYLOAD] = "payload",
         [CLIENT_WAIT_DIGEST] = "digest",
+        [CLIENT_WAIT_LOGIN] = "login",
         [CLIENT_WAIT_READ_INDEX] = "read-index",
         [CLIENT_WAIT_CLOSING] = "closing",
         [CLIENT_WAIT_BLOCKED] = "blocked",

@@ -26,6 +26,7 @@ enum client_wait {
     CLIENT_WAIT_EARLY_COMMAND, /* the reply to SCRIPT LOAD or EXISTS in MULTI (frontend/multi.c) */
     CLIENT_WAIT_PAYLOAD,       /* the decoded payload of RESTORE (frontend/restore.c) */
     CLIENT_WAIT_DIGEST,        /* the end of its digest (frontend/digest.c) */
+    CLIENT_WAIT_LOGIN,         /* a feature's verdict on its secret (frontend/login.h) */
     CLIENT_WAIT_READ_INDEX,    /* a read index or rows at a follower (frontend/read_rounds.c) */
 
     /* client_wait_reason derives these from the client's state. They are never stored in `wait`. */
