@@ -27,7 +27,8 @@ static void mark_ended(struct client_login *l, uint64_t input_end)
     timer_cancel(&n->timers, &l->timer);
     l->input_end = input_end;
     list_push(&n->access.ended_logins, &l->link);
-    node_schedule_tick(n, n->now);
+    /* At once, because a command that an idle client sends before the close gets no reply. */
+    timer_set(&n->timers, &n->loop.tick_timer, 0);
 }
 
 static void on_timer(struct timer *t)
