@@ -350,7 +350,7 @@ void locks_release_prefixes(struct lock_table *l, struct lock_owner *o)
     o->searches = false;
     buf_deinit(&o->prefixes);
     l->scanners -= !locks_many(o);
-    l->skipped_key &= --l->searchers > 0;
+    if (!--l->searchers) l->skipped_by = 0;
 }
 
 static void key_grant(struct lock_table *l, struct lock_owner *o, const struct item *i)
@@ -752,9 +752,10 @@ bool locks_conflict(const struct lock_table *l, uint8_t db, struct bytes key, en
     return k;
 }
 
-bool locks_skip_key(struct lock_table *l, uint8_t db, struct bytes key)
+bool locks_skip_key(struct lock_table *l, uint8_t db, struct bytes key, enum lock_skipper who)
 {
-    l->skipped_key |= l->searchers && any_covers(l, (struct lock_item){LOCK_EXCLUSIVE, db, key});
+    if (l->searchers && any_covers(l, (struct lock_item){LOCK_EXCLUSIVE, db, key}))
+        l->skipped_by |= (uint8_t)who;
     return locks_conflict(l, db, key, LOCK_EXCLUSIVE);
 }
 

@@ -101,7 +101,7 @@ struct lock_owner {
     uint8_t state;
     struct lock_dbs dbs;
     bool searches; /* It holds a LOCK_PREFIX. */
-    /* Set by the caller for an interactive transaction that may be idle. Prefix locks are then
+    /* Set by the caller for a transaction that may be idle or waiting. Prefix locks are then
      * granted despite its locks, until one side begins to commit (locks_abort_bypassing). */
     bool bypassed;
     struct buf prefixes; /* The prefixes of all those locks, as blobs. */
@@ -142,8 +142,9 @@ struct lock_table {
      * the whole group. If both are 0, no key is locked. */
     uint32_t held, scanners;
     uint32_t searchers; /* The number of those transactions that hold a LOCK_PREFIX. */
-    /* Expiry or eviction has skipped a key while prefix locks were held without a gap. */
-    bool skipped_key;
+    /* The set of enum lock_skipper that have skipped a key while prefix locks were held without a
+     * gap. */
+    uint8_t skipped_by;
     struct lock **bucket;
     uint32_t mask;
     uint64_t newest; /* The latest start time of any request so far. The caller may raise it. */
@@ -276,8 +277,9 @@ enum lock_loss locks_loss(const struct lock_table *l, uint64_t token);
  * read is serialized before it. */
 bool locks_conflict(const struct lock_table *l, uint8_t db, struct bytes key, enum lock_mode mode);
 
-/* Returns true if expiry or eviction must leave the key alone, and then may set l->skipped_key. */
-bool locks_skip_key(struct lock_table *l, uint8_t db, struct bytes key);
+/* Returns true if expiry or eviction must leave the key alone, and then may set l->skipped_by. */
+enum lock_skipper { LOCK_SKIPPED_BY_EXPIRY = 1, LOCK_SKIPPED_BY_EVICTION = 2 };
+bool locks_skip_key(struct lock_table *l, uint8_t db, struct bytes key, enum lock_skipper who);
 
 /* Returns a prepared transaction that holds a lock on the key or flushes its database, or NULL. */
 const struct lock_owner *locks_prepared_owner(const struct lock_table *l, uint8_t db,

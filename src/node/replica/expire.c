@@ -69,7 +69,7 @@ static bool delete_unless_locked(void *ctx, struct view *v, struct bytes row)
     if (due.kind == KEYS_STAGED && staged_copy_in_progress(v, &g->locks, row)) return false;
     if (token_is_index_row(row) && token_is_locked(&g->locks, row)) return false;
     if (due.kind == KEYS_EXPIRY || due.kind == KEYS_FIELD_EXPIRY) {
-        if (locks_skip_key(&g->locks, due.db, due.key)) return false;
+        if (locks_skip_key(&g->locks, due.db, due.key, LOCK_SKIPPED_BY_EXPIRY)) return false;
         node_prepare_view(g->node, 0, v);
     }
     return delete_due(NULL, v, row);
@@ -115,6 +115,13 @@ void group_expire(struct group *g)
         wait_ms = (uint64_t)g->expiry.resume_ms - now_ms;
     if (wait_ms) return group_schedule_tick(g, n->now + wait_ms * MS);
     list_push(&x->ready, &g->expiry.link);
+}
+
+bool group_expire_now(struct group *g)
+{
+    g->expiry.resume_ms = 0;
+    group_expire(g);
+    return !list_empty(&g->expiry.link) || g->node->replicas.expiry->reading == g;
 }
 
 static bool prefetch_run(void *ctx, const struct layers_pin *pin) /* on a pool thread */
@@ -183,6 +190,7 @@ static void run_step(struct expiry *x, struct group *g, uint64_t budget_ns)
     collect(g);
     enum sweep_result result = sweep_step(g->shard, &n->view, &step);
     if (step.advanced) g->expiry.prefetches = 0;
+    if (result != SWEEP_MISS) txn_after_expiry(g);
     switch (result) {
     case SWEEP_MORE: list_push(&x->ready, &g->expiry.link); break;
     case SWEEP_MISS: list_push(&x->needs_prefetch, &g->expiry.link); break;

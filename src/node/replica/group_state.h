@@ -231,9 +231,9 @@ struct latency_sample {
 /* A temporary pause during which the leader starts no new transactions, so that the running ones
  * can finish (txn_locks.c). */
 struct txn_pause {
-    uint64_t until; /* new transactions wait until this time, so that old ones drain */
-    uint64_t age;   /* the pause applies only to transactions younger than this age */
-    bool only_searches;
+    uint64_t until;     /* new transactions wait until this time, so that old ones drain */
+    uint64_t age;       /* the pause applies only to transactions younger than this age */
+    uint8_t skipped_by; /* as in struct lock_table; unless it is 0, only searches wait */
 };
 
 /* The number and the rate of commands that this node has executed in the group. loop.c computes the

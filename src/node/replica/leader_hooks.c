@@ -131,6 +131,14 @@ bool leader_hooks_delay(struct group *g, const struct command *cmd, bool holds_l
     return false;
 }
 
+bool leader_hooks_delay_lock(struct group *g, uint8_t db, struct bytes key)
+{
+    const struct leader_hooks *h;
+    for (unsigned id = 0; (h = next_observer(g, &id));)
+        if (h->delays_lock && h->delays_lock(g, db, key)) return true;
+    return false;
+}
+
 uint64_t leader_hooks_derived_bytes(const struct group *g)
 {
     const struct leader_hooks *h;

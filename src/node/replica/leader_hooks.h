@@ -53,6 +53,10 @@ struct leader_hooks {
      * or after group_signal with WAIT_APPLY. `cmd` is NULL for a leader's own change of keys.
      * `holds_locks` is true for a command that returns from a pool thread with its result. */
     bool (*delays)(struct group *g, const struct command *cmd, bool holds_locks);
+    /* The same for a cross-group transaction, before it locks this key to write it. Readers wait
+     * for a transaction that is delayed later, at its commit. It is retried at the group's next
+     * tick, or after group_signal with WAIT_LOCK. */
+    bool (*delays_lock)(struct group *g, uint8_t db, struct bytes key);
     /* Gives a command that is about to run the feature's state at the leader. */
     void (*prepare_view)(const struct group *g, const struct command *cmd, struct view *v);
     /* The same for a read that moves to a pool thread, when the applied state is pinned for it. The
@@ -94,6 +98,7 @@ bool leader_hooks_before_merge(struct group *g);
 void leader_hooks_tick(struct group *g);
 void leader_hooks_reshaped(struct group *g);
 bool leader_hooks_delay(struct group *g, const struct command *cmd, bool holds_locks);
+bool leader_hooks_delay_lock(struct group *g, uint8_t db, struct bytes key);
 void leader_hooks_prepare_view(const struct group *g, const struct command *cmd, struct view *v);
 /* Returns a list, possibly NULL, for leader_holds_release. */
 struct leader_hold *leader_hooks_pin_view(struct group *g, const struct command *cmd,

@@ -1,8 +1,11 @@
 /* The in-memory locks of cross-group transactions at a participant group's leader. The
  * participant's commands and persistent records are in redis/internal/participant.h. */
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "node/replica/expire.h"
+#include "node/replica/leader_hooks.h"
 #include "node/replica/read_index.h"
 #include "node/core/rtt.h"
 #include "node/replica/site.h"
@@ -13,7 +16,9 @@
 #define TXN_PAUSE_DURATION (500 * MS)
 #define AGE_SHIFT          20 /* an age is a time in Unix ms, and a counter of this many bits */
 #define BYPASS_AGE         (100 * MS)   /* see bypass_interactive */
-#define SEARCH_PAUSE       (20 * MS)    /* two ticks of expiry and eviction */
+#define STALLED_AFTER      (20 * MS)    /* see bypass_stalled */
+#define STALLED_AGE_MAX    (5000 * MS)  /* half of a transaction's default deadline */
+#define SEARCH_PAUSE       (20 * MS)    /* two ticks of eviction */
 #define RESHAPE_WAIT_MAX   (10000 * MS) /* a transaction's default deadline */
 #define COMMIT_STUCK_AFTER (1000 * MS)  /* a commit takes a few log writes */
 #define RESHAPE_LAPSE      (2000 * MS)  /* a planned change idle this long was cancelled */
@@ -107,33 +112,69 @@ static bool scan_is_late(struct group *g, const struct lock_args *lock, uint64_t
     return group_due(g, until);
 }
 
+static bool is_younger_than(const struct node *n, uint64_t age, uint64_t ns)
+{
+    return (int64_t)(age >> AGE_SHIFT) + (int64_t)(ns / MS) > n->wall_ms;
+}
+
 /* A search does not wait for the client of a BEGIN transaction, which may be idle for an hour. The
  * commit of such a transaction aborts the search, so an old search passes only old transactions. */
 static void bypass_interactive(struct group *g, uint64_t age)
 {
     struct node *n = g->node;
     uint64_t old_ns = BYPASS_AGE + node_txn_allowance(n);
-    bool is_young = (int64_t)(age >> AGE_SHIFT) + (int64_t)(old_ns / MS) > n->wall_ms;
+    bool is_young = is_younger_than(n, age, old_ns);
     for (struct lock_owner *o = g->locks.first; o; o = o->next)
         o->bypassed |= is_interactive(o) && (is_young || n->now - o->began_at >= old_ns);
 }
 
-/* Searches that overlap without a gap must not keep expiry and eviction from their keys. */
+/* Another transaction may be waiting in another group until its writes are admitted (delays_lock in
+ * leader_hooks.h). An old one is not passed, so that searches which write cannot starve it. */
+static void bypass_stalled(struct group *g)
+{
+    struct node *n = g->node;
+    uint64_t allowance = node_txn_allowance(n);
+    for (struct lock_owner *o = g->locks.first; o; o = o->next) {
+        if (o->state != LOCK_OPEN || o->active_at || o->is_local || !o->dbs.written) continue;
+        o->bypassed |= !o->committing && is_younger_than(n, o->start, STALLED_AGE_MAX) &&
+                       group_due(g, o->began_at + STALLED_AFTER + allowance);
+    }
+}
+
+static bool only_expiry_is_awaited(const struct group *g)
+{
+    const struct txn_pause *p = &g->txn_pause;
+    return p->skipped_by == LOCK_SKIPPED_BY_EXPIRY && g->node->now < p->until &&
+           !g->locks.searchers;
+}
+
+void txn_after_expiry(struct group *g)
+{
+    if (!only_expiry_is_awaited(g)) return;
+    g->txn_pause.until = 0;
+    group_signal(g, WAIT_LOCK);
+}
+
+/* Searches that overlap without a gap must not keep expiry and eviction from their keys. They hold
+ * locks in other groups meanwhile, so they wait for expiry only until it has run one step. */
 static void before_search(struct group *g, uint64_t age)
 {
     struct node *n = g->node;
     bypass_interactive(g, age);
-    if (!g->locks.skipped_key || !g->locks.searchers || n->now < g->txn_pause.until) return;
-    g->locks.skipped_key = false;
+    bypass_stalled(g);
+    if (only_expiry_is_awaited(g))
+        group_expire_now(g) ? group_mark_ready(g) : txn_after_expiry(g); /* forces an iteration */
+    if (!g->locks.skipped_by || !g->locks.searchers || n->now < g->txn_pause.until) return;
     g->txn_pause = (struct txn_pause){n->now + SEARCH_PAUSE + node_cluster_allowance(n), age,
-                                      .only_searches = true};
+                                      g->locks.skipped_by};
+    g->locks.skipped_by = 0;
 }
 
 static bool is_paused(struct group *g, uint64_t age, bool searches)
 {
     const struct txn_pause *p = &g->txn_pause;
     return g->reconcile.reshape_position ||
-           (age > p->age && (searches || !p->only_searches) && !group_due(g, p->until));
+           (age > p->age && (searches || !p->skipped_by) && !group_due(g, p->until));
 }
 
 bool txn_lock_more_local(struct group *g, struct txn_id id, uint64_t age, struct bytes items,
@@ -195,6 +236,25 @@ static bool is_queued_scan(const struct lock_args *lock, const struct lock_owner
     return lock->page.traits & PAGE_STARTS_SCAN && !has_scanned;
 }
 
+/* The request gives up its claim, because searches would wait behind that. */
+static bool is_delayed(struct group *g, const struct lock_args *lock, struct lock_claim **claim)
+{
+    const struct bytes lists[] = {lock->items, lock->optional};
+    if (!leader_hooks_any(g) || lock->purpose == LOCK_FOR_BEGIN_READ) return false;
+    for (size_t i = 0; i < COUNT_OF(lists); i++) {
+        struct reader r = reader_of(lists[i]);
+        for (struct lock_item item; locks_next_item(&r, &item);) {
+            if (item.mode != LOCK_EXCLUSIVE || !leader_hooks_delay_lock(g, item.db, item.key) ||
+                locks_has(&g->locks, lock->id, item))
+                continue;
+            if (claim) lock_order_leave(claim);
+            group_mark_active(g); /* retries it at the next tick */
+            return true;
+        }
+    }
+    return false;
+}
+
 static bool lock_may_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
                          uint64_t arrived_at, struct lock_claim **claim)
 {
@@ -205,6 +265,7 @@ static bool lock_may_run(struct group *g, const struct command *cmd, const struc
     if (is_paused(g, lock.start, lock.page.traits & PAGE_QUERIES) &&
         !locks_find(&g->locks, lock.id))
         return false; /* (seed 35000739) */
+    if (is_delayed(g, &lock, claim)) return false;
     observe_ages(g);
     bool may = lock_in_order(g, cmd, a, &lock, claim);
     if (!(lock.page.traits & PAGE_SCANS)) return may;

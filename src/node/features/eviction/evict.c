@@ -245,7 +245,7 @@ uint64_t evict_note_put(struct group *g, struct bytes row)
 static bool is_locked(const struct evictor *e, struct bytes meta_key)
 {
     return locks_skip_key(&e->group->locks, keys_meta_db(meta_key),
-                          keys_suffix(meta_key, KEYS_META_HEAD));
+                          keys_suffix(meta_key, KEYS_META_HEAD), LOCK_SKIPPED_BY_EVICTION);
 }
 
 /* After a restart, most keys have no entry in the access table. They count as keys that were new
