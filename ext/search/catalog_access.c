@@ -1,5 +1,5 @@
 #include "ext/search/catalog_access.h"
-#include "redis/acl/user.h"
+#include "redis/acl/users.h"
 
 /* A stored definition was accepted once, so only another release can fail to parse it. */
 struct schema *catalog_schema(struct view *v, const struct catalog_entry *e)
@@ -78,4 +78,62 @@ bool catalog_permits(struct view *v, const struct cmd_args *a, const struct sche
                     v->user->name, access ? "read and write" : "read", (int)prefix.size,
                     (const char *)prefix.data);
     return false;
+}
+
+/* ---- names ---- */
+
+/* Returns true if the user may use `command` and write the key `name`, or all keys `name:*`. */
+static bool has_name(const struct user *u, const char *command, struct bytes name)
+{
+    const struct command *c = command_named(command);
+    SCOPED_BUF prefix = buf_copy(name);
+    buf_u8(&prefix, ':');
+    return user_may_use(u, c, 1, ACL_ACCESS_WRITE, name, USER_KEY) ||
+           user_may_use(u, c, 1, ACL_ACCESS_WRITE, buf_bytes(&prefix), USER_KEYS_WITH_PREFIX);
+}
+
+static bool owns_name(struct view *v, const struct user *u, struct bytes name)
+{
+    for (uint32_t i = 0; i < u->selectors; i++)
+        if (!view_work(v, 500 + u->selector[i].keys.size * (4 + name.size))) return false;
+    return has_name(u, "ft.create", name) || has_name(u, "ft.search", name);
+}
+
+static bool a_tenant_owns_name(struct view *v, struct bytes name)
+{
+    const struct users *all = v->user->owner;
+    for (uint32_t i = 0; all && i < all->count && !v->missed; i++)
+        if (!user_may_access_prefix(all->user[i], ACL_ACCESS_WRITE, BYTES("")) &&
+            owns_name(v, all->user[i], name))
+            return true;
+    return false;
+}
+
+/* Returns false if a dropped index has the name, and the user may not change it. */
+static bool may_replace_dropped(struct view *v, const struct cmd_args *a, struct bytes name)
+{
+    struct catalog c;
+    struct catalog_entry e;
+    bool permitted = catalog_read(v, &c);
+    for (struct reader r = reader_of(permitted ? c.entries : BYTES(""));
+         permitted && catalog_next(&r, &e);) {
+        if (!bytes_equal(e.name, name)) continue;
+        struct schema *s = catalog_schema(v, &e);
+        permitted = s && catalog_permits(v, a, s, CATALOG_WRITES, NULL);
+        schema_free(s);
+    }
+    return permitted;
+}
+
+bool catalog_permits_name(struct view *v, const struct cmd_args *a, struct bytes name,
+                          struct reply *out)
+{
+    bool permitted = !v->user || owns_name(v, v->user, name) ||
+                     (!a_tenant_owns_name(v, name) && may_replace_dropped(v, a, name));
+    if (!permitted && !v->missed)
+        reply_failf(out, FAILURE_NOPERM,
+                    "User %s has no permissions to use the name '%.*s', which belongs to another "
+                    "user; choose a name that matches one of its own key patterns",
+                    v->user->name, (int)(name.size < 64 ? name.size : 64), (const char *)name.data);
+    return permitted && !v->missed;
 }

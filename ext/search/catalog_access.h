@@ -19,5 +19,11 @@ enum catalog_access { CATALOG_READS, CATALOG_WRITES, CATALOG_DELETES };
  * empty prefix, and CATALOG_WRITES. Otherwise writes a NOPERM error, unless `out` is NULL. */
 bool catalog_permits(struct view *v, const struct cmd_args *a, const struct schema *s,
                      enum catalog_access access, struct reply *out);
+/* Returns true if v->user may give an index or an alias this unused name. Otherwise writes a NOPERM
+ * error, unless the view has missed. A name belongs to the users of search who may write the key
+ * `name`, or all keys `name:*`. If all of them may write every key, the name is free, except while
+ * a dropped index has it that v->user may not change. */
+bool catalog_permits_name(struct view *v, const struct cmd_args *a, struct bytes name,
+                          struct reply *out);
 
 #endif

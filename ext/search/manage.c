@@ -155,7 +155,7 @@ static void create(struct view *v, const struct cmd_args *a, const struct schema
     if (!catalog_permits(v, a, s, CATALOG_WRITES, out) || !edit_begin(v, &edit)) return;
     if (edit_find(&edit, s->name)) {
         reply_error(out, "Index already exists");
-    } else {
+    } else if (catalog_permits_name(v, a, s->name, out)) {
         edit_add(&edit, s, (struct catalog_entry){.owner = owner});
         edit_store_grown(&edit, owner, out);
     }
@@ -258,7 +258,7 @@ static void set_alias(struct view *v, const struct cmd_args *a, bool replaces, s
         reply_error(out, "Alias already exists");
     else if (a->v[1].size > SCHEMA_NAME_MAX)
         reply_failf(out, FAILURE_LIMIT, "an alias may have at most %d bytes", SCHEMA_NAME_MAX);
-    else
+    else if (from || catalog_permits_name(v, a, a->v[1], out))
         move_alias(&edit, a, from, to, out);
     edit_deinit(&edit);
 }

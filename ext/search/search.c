@@ -22,7 +22,6 @@
 
 /* Round 4 is used if the groups could otherwise send more than this many documents in vain. */
 #define DISCARDED_MAX  2048
-#define ALTER_WAIT_MS  1000
 #define ARGS_BYTES_MAX (2u << 20) /* each group receives a copy */
 
 /* The answers of one round. That of the transaction's own writes comes after those of the groups.
@@ -264,8 +263,7 @@ static bool check_loaded(struct view *v)
 }
 
 /* Returns true if the index that FT.ALTER has replaced may answer instead of the one that is being
- * built. A search for words in all fields first waits a moment for new TEXT fields, so that a small
- * index has them at once. */
+ * built. A word without a field also uses the new TEXT fields. */
 static bool may_use_replaced(struct coordinator *c, const struct catalog_entry *e,
                              struct catalog_entry *replaced)
 {
@@ -278,8 +276,7 @@ static bool may_use_replaced(struct coordinator *c, const struct catalog_entry *
     struct schema *old = catalog_schema(v, replaced);
     uint32_t fields = old ? old->field_count : 0;
     schema_free(old);
-    bool is_young = llabs(v->now_ms - e->created_ms) < ALTER_WAIT_MS;
-    for (const struct query_node *n = q->allocated; n && is_young; n = n->allocated_before)
+    for (const struct query_node *n = q->allocated; n; n = n->allocated_before)
         if (n->kind == QUERY_TERMS && n->field >= fields) return false;
     return !v->missed && q->named_fields <= fields;
 }

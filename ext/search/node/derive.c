@@ -111,6 +111,20 @@ static int32_t longest_prefix(const struct search_group *s, struct bytes key)
     return find_prefix(p, lo - 1, key);
 }
 
+bool search_delays_lock(struct group *g, uint8_t db, struct bytes key)
+{
+    const struct search_group *s = search_group_of(g);
+    const struct prefix *p = (const void *)s->prefixes.data;
+    if (db || search_is_loading(g)) return false;
+    for (int32_t i = longest_prefix(s, key); i >= 0; i = p[i].shorter) {
+        const struct search_index *x = &s->index[p[i].index];
+        /* The transaction would refill the queue before the split finds it empty. */
+        if (x->delays_split && g->node->now < s->draining_until) return true;
+        if (usage_queue_load(s, x) != QUEUE_SHORT) return true;
+    }
+    return false;
+}
+
 static bool may_be_document(enum view_result found, struct bytes meta_value)
 {
     struct object o;
@@ -333,10 +347,12 @@ void search_derive(struct group *g, struct view *v, enum derive_mode mode, size_
     v->effects_max = SIZE_MAX;
     bool changed = change_catalog(v, &row) && catalog_decode(buf_bytes(&row), &after);
     list_changes(&d);
+    enum queue_load too_long = s->commits ? QUEUE_DELAYS_COMMITS : QUEUE_DELAYS_WRITERS;
     const uint8_t *concerned = search_node_of(g->node)->concerned.data;
     for (uint32_t i = 0;
          i < s->count && d.count && mode != DERIVE_MUST_SUCCEED && !search_is_loading(g); i++)
-        if (concerned[i] && usage_is_congested(s, &s->index[i])) view_refuse_delayed(v, 0);
+        if (concerned[i] && usage_queue_load(s, &s->index[i]) >= too_long)
+            view_refuse_delayed(v, 0);
     struct reader kept = reader_of(changed ? after.entries : BYTES(""));
     for (uint32_t i = 0; i < s->count && (changed || d.count) && !v->missed; i++) {
         struct search_index *x = &s->index[i];

@@ -9,6 +9,7 @@
 #include "ext/search/search.h"
 #include "node/coordinator/coordinator.h"
 #include "node/replica/background.h"
+#include "redis/internal/participant.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 
@@ -181,8 +182,8 @@ static void prepare_reshape(void *ctx, struct view *v)
                                              ? SPLIT_READY
                                              : SPLIT_AWAITS_PAGES;
         r->ready &= readiness == SPLIT_READY;
-        if (readiness == SPLIT_AWAITS_EMPTY_QUEUE)
-            s->draining_until = s->group->node->now + DRAIN_NS;
+        x->delays_split = readiness == SPLIT_AWAITS_EMPTY_QUEUE;
+        if (x->delays_split) s->draining_until = s->group->node->now + DRAIN_NS;
         if (v->effects.size > before) backfill_restart(s, x);
     }
 }
@@ -245,7 +246,7 @@ static void tick(struct group *g)
 
 static void prepare_view(const struct group *g, const struct command *cmd, struct view *v)
 {
-    (void)cmd;
+    search_group_of(g)->commits = cmd->fn == txn_prepare || cmd->fn == txn_apply;
     v->index_cache = search_node_of(g->node)->postings;
     code_cache_prepare_view(search_group_of(g)->codes, v);
 }
@@ -354,6 +355,7 @@ static const struct leader_hooks leader = {
     .before_merge = before_merge,
     .tick = tick,
     .reshaped = reshaped,
+    .delays_lock = search_delays_lock,
     .prepare_view = prepare_view,
     .pin_view = pin_view,
     .written = written,

@@ -24,6 +24,7 @@ struct search_index {
     bool backfilling;      /* an anchor may not be ready */
     bool prefers_backfill; /* as in struct index_page, like the next field */
     struct buf clean_from;
+    bool delays_split;               /* at the latest attempt, its queue was not empty */
     uint32_t owner;                  /* as in struct catalog_entry */
     uint64_t last_turn;              /* search_group.turns when its latest page began */
     struct buf anchors;              /* for usage.c */
@@ -60,6 +61,7 @@ struct search_group {
     uint32_t next_owner;       /* the next page is for the first owner from this one on */
     struct backfill *backfill; /* the page in progress, or NULL */
     struct code_cache *codes;
+    bool commits; /* the running command prepares or applies a cross-group transaction */
 };
 
 static inline struct search_node *search_node_of(const struct node *n)
@@ -82,6 +84,7 @@ static inline bool search_is_loading(const struct group *g)
 struct index_rows *search_rows(struct node *n, const struct search_index *x, struct view *v);
 /* Call it after a change of s->index. */
 void search_sort_prefixes(struct search_group *s);
+bool search_delays_lock(struct group *g, uint8_t db, struct bytes key);
 void search_derive(struct group *g, struct view *v, enum derive_mode mode, size_t room_bytes);
 
 /* ---- posting_cache.c ---- */
@@ -99,9 +102,10 @@ void usage_written(struct search_group *s, struct bytes effects);
 void usage_note_page(struct search_group *s, struct search_index *x, const struct index_page *p);
 /* Call it after a change of s->index, or with `forgets` after a change of the group's slots. */
 void usage_recount(struct search_group *s, bool forgets);
-/* Returns true if writes to the index's documents must wait until pages have shortened its queues.
- */
-bool usage_is_congested(const struct search_group *s, const struct search_index *x);
+/* Which writes to an index's documents must wait until pages have shortened its queues. A
+ * transaction normally waits before it locks them, because searches wait for its commit. */
+enum queue_load { QUEUE_SHORT, QUEUE_DELAYS_WRITERS, QUEUE_DELAYS_COMMITS };
+enum queue_load usage_queue_load(const struct search_group *s, const struct search_index *x);
 
 /* ---- backfill.c ---- */
 

@@ -6,6 +6,8 @@
 
 /* A search indexes all deferred documents itself, so this bounds its extra work. */
 #define QUEUE_BYTES_MAX (1u << 20)
+/* Any number of transactions may have taken their locks while the queues were short. */
+#define COMMIT_QUEUE_BYTES_MAX (16u << 20)
 
 /* An element of search_index.anchors. */
 struct anchor_usage {
@@ -54,7 +56,9 @@ void usage_written(struct search_group *s, struct bytes effects)
         if (!anchor_parse_head(e.key, ROW_STATE, &a.slot, &id) || !(x = search_find_index(s, id)))
             continue;
         (void)anchor_decode(e.value, &a);
+        bool delayed = usage_queue_load(s, x) != QUEUE_SHORT;
         note_anchor(s, x, &a, true);
+        if (delayed && usage_queue_load(s, x) == QUEUE_SHORT) group_signal(s->group, WAIT_LOCK);
         if (a.queue.bytes) backfill_wake(s, x);
     }
 }
@@ -75,8 +79,10 @@ void usage_recount(struct search_group *s, bool forgets)
 }
 
 /* On a full disk, pages may be unable to run, and deletions must continue. */
-bool usage_is_congested(const struct search_group *s, const struct search_index *x)
+enum queue_load usage_queue_load(const struct search_group *s, const struct search_index *x)
 {
     uint64_t bytes_max = s->group->node->now < s->draining_until ? 0 : QUEUE_BYTES_MAX;
-    return x->queue_bytes > bytes_max && x->schema && !group_disk_is_full(s->group);
+    if (x->queue_bytes <= bytes_max || !x->schema || group_disk_is_full(s->group))
+        return QUEUE_SHORT;
+    return x->queue_bytes > COMMIT_QUEUE_BYTES_MAX ? QUEUE_DELAYS_COMMITS : QUEUE_DELAYS_WRITERS;
 }

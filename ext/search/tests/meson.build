@@ -2,7 +2,7 @@
 foreach name, part : {
   'unit_view': [['test_aggregate.c', 'test_record.c', 'test_vector.c'], [node_extensions, world_dep, jansson], []],
   'unit': [['test_code_cache.c', 'test_index.c', 'test_search_carry.c', 'test_search_query.c'], cluster_dep, []],
-  'unit_search_lock': [['test_search_lock.c'], cluster_dep, '-Wl,--wrap=page_of,--wrap=txn_may_run,--wrap=group_can_write'],
+  'unit_search_lock': [['test_search_lock.c'], cluster_dep, '-Wl,--wrap=page_of,--wrap=txn_may_run,--wrap=group_can_write,--wrap=usage_queue_load'],
 }
   program = executable(name, part[0], dependencies: part[1], link_args: part[2])
   foreach file : part[0]

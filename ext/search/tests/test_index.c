@@ -563,6 +563,24 @@ TEST(the_writers_of_an_index_wait_for_its_long_queue_and_others_do_not, VERIFY)
     tear_down(&f);
 }
 
+TEST(transactions_over_several_groups_wait_for_a_long_queue, VERIFY)
+{
+    struct fixture f;
+    set_up(&f, 1, 2, 1);
+    client_check(f.k, CREATE, OK);
+    struct client *loader = client_open(&f.c, 0);
+    long most = 0;
+    for (int i = 0; i < 14; i++) send_batch(loader, i % 2 ? "d:a" : "d:b", 500, 150 + i);
+    for (int i = 0; loader->got.size < 14 * strlen(":7\r\n"); i++, cluster_run(&f.c, 5)) {
+        assert_in_range(i, 0, 10000);
+        long bytes = search_info(&f, "search_queue_bytes");
+        if (bytes > most) most = bytes;
+    }
+    for (int i = 0; i < 14; i++) client_expect(loader, ":7\r\n");
+    assert_in_range(most, 2 << 20, 3 << 20);
+    tear_down(&f);
+}
+
 TEST(a_deletion_of_too_many_keys_to_record_starts_a_backfill, CI)
 {
     struct fixture f;
@@ -1104,6 +1122,36 @@ TEST(the_commands_need_permission_for_all_keys_of_the_prefixes)
     tear_down(&f);
 }
 
+TEST(a_tenant_cannot_take_a_name_that_belongs_to_another)
+{
+    struct fixture f;
+    set_up(&f, 1, GROUPS, 0);
+    client_check(f.k, "ACL SETUSER shop on >secret +@all ~shop:* ~idx:shop %R~blog:*", OK);
+    client_check(f.k, "ACL SETUSER blog on >secret +@all ~blog:*", OK);
+    client_check(f.k, "ACL SETUSER backup on >secret +@all ~* -flushall", OK);
+    struct client *shop = client_open(&f.c, 0), *blog = client_open(&f.c, 0), *admin = f.k;
+    client_check(shop, "AUTH shop secret", OK);
+    client_check(f.k = blog, "AUTH blog secret", OK);
+    client_check(blog, "FT.CREATE blog PREFIX 1 blog: SCHEMA t TAG", OK);
+    expect_reply(&f, "FT.CREATE shop PREFIX 1 blog: SCHEMA t TAG", "-NOPERM");
+    expect_reply(&f, "FT.CREATE shop:ix PREFIX 1 blog: SCHEMA t TAG", "-NOPERM");
+    expect_reply(&f, "FT.ALIASADD idx:shop blog", "-NOPERM");
+    expect_reply(&f, "EVAL \"return redis.call('ft.aliasupdate', 'shop', 'blog')\" 0", "NOPERM");
+    client_check(shop, "FT.CREATE idx:shop PREFIX 1 shop: SCHEMA t TAG", OK);
+    client_check(admin, "FT.CREATE shop:posts PREFIX 1 blog: SCHEMA t TAG", OK);
+
+    /* A name outside all patterns stays with its index while that can be revived. */
+    client_check(shop, "FT.CREATE memories PREFIX 1 shop: SCHEMA t TAG", OK);
+    client_check(shop, "FT.DROPINDEX memories", OK);
+    expect_reply(&f, "FT.CREATE memories PREFIX 1 blog: SCHEMA t TAG", "-NOPERM");
+    expect_reply(&f, "FT.ALIASADD memories blog", "-NOPERM");
+    client_check(shop, "FT.CREATE memories PREFIX 1 shop: SCHEMA n NUMERIC", OK);
+    client_check(shop, "FT.DROPINDEX memories", OK);
+    cluster_run(&f.c, 3000);
+    client_check(blog, "FT.CREATE memories PREFIX 1 blog: SCHEMA t TAG", OK);
+    tear_down(&f);
+}
+
 TEST(one_selector_must_allow_both_the_command_and_the_keys)
 {
     struct fixture f;
@@ -1204,6 +1252,21 @@ TEST(searches_continue_while_an_altered_index_is_built, CI)
     expect_reply(&f, "INFO search", "search_indexes:");
     assert_int_equal(search_group_of(f.c.member[cluster_leader(&f.c, 0)].node->group[0])->count, 1);
     check(&f);
+    tear_down(&f);
+}
+
+TEST(a_word_without_a_field_waits_for_the_new_text_fields_of_an_altered_index, CI)
+{
+    struct fixture f;
+    set_up(&f, 3, 1, 1);
+    client_check(f.k, "FT.CREATE ix PREFIX 1 d: SCHEMA t TEXT", OK);
+    add_documents(&f, "d:", 1500);
+    client_check(f.k, "FT.ALTER ix SCHEMA ADD x TEXT", OK);
+    cluster_run(&f.c, 1100);
+    assert_in_range(timed_reply(&f, "FT.SEARCH ix @t:a0 LIMIT 0 0", ":300\r"), 0, 50);
+    assert_in_range(timed_reply(&f, "FT.SEARCH ix a0 INFIELDS 1 t LIMIT 0 0", ":300\r"), 0, 50);
+    assert_int_equal(info_number(&f, "indexing"), 1);
+    expect_reply(&f, "FT.SEARCH ix oak LIMIT 0 0", ":1500\r");
     tear_down(&f);
 }
 

@@ -2,6 +2,7 @@
  * times are simulated. With four groups, the hash tags a, b, c and d are in four different ones. */
 #include "node/cluster.h"
 
+#include "ext/search/node/search.h"
 #include "node/replica/replica.h"
 #include "redis/internal/page.h"
 
@@ -241,6 +242,70 @@ TEST(overlapping_searches_starve_neither_writers_nor_expiry)
     client_expect(writer, ":1\r\n");
     cluster_deinit(&c);
 }
+
+/* A waiting search has locked the other groups, so their writers wait as long as it does. */
+TEST(overlapping_searches_wait_for_expiry_no_longer_than_for_a_writer)
+{
+    enum { CLIENTS = 12 };
+    struct cluster c;
+    struct client *k[CLIENTS];
+    uint64_t sent_ms[CLIENTS] = {0};
+    cluster_init_zones(&c, "east,central,west", GROUPS, 3, 2);
+    client_check(create_index(&c), "PEXPIRE d:{a} 50", ":1\r\n");
+    for (int i = 0; i < CLIENTS; i++) k[i] = client_open(&c, (uint32_t)i % 3);
+    for (uint64_t ms = 0; ms < 130; ms++, cluster_run(&c, 1))
+        for (uint64_t i = 0; i < CLIENTS && i <= ms; i++) {
+            if (sent_ms[i]) assert_in_range(now_ms(&c) - sent_ms[i], 0, 18);
+            if (sent_ms[i] && !memmem(k[i]->got.data, k[i]->got.size, "*1\r\n*1", 6)) continue;
+            buf_clear(&k[i]->got);
+            client_sendf(k[i], "MULTI\r\n" COUNT "\r\nEXEC");
+            sent_ms[i] = now_ms(&c);
+        }
+    assert_int_equal(c.member[cluster_leader(&c, 3)].node->stats.expired, 1);
+    cluster_deinit(&c);
+}
+
+/* ---- long queues of deferred documents ---- */
+
+static uint32_t congested_group = UINT32_MAX;
+
+enum queue_load __real_usage_queue_load(const struct search_group *s, const struct search_index *x);
+enum queue_load __wrap_usage_queue_load(const struct search_group *s, const struct search_index *x);
+enum queue_load __wrap_usage_queue_load(const struct search_group *s, const struct search_index *x)
+{
+    return s->group->id == congested_group ? QUEUE_DELAYS_WRITERS : __real_usage_queue_load(s, x);
+}
+
+/* The group of {a} has a long queue. `line` has `replies` replies, and leaves `total` documents. */
+static void search_while_a_writer_waits(const char *line, int replies, const char *total)
+{
+    struct cluster c;
+    struct buf reply = {0};
+    cluster_init(&c, 3, GROUPS, 3);
+    struct client *searcher = create_index(&c), *writer = client_open(&c, 1);
+    congested_group = 3;
+    client_sendf(writer, "%s", line);
+    for (int i = 0; i < 15; i++) {
+        cluster_run(&c, 100);
+        check_within(searcher, COUNT, "*1\r\n:2\r\n", 10);
+    }
+    check_within(searcher, "MSET e:{a} 1 e:{b} 1", OK, 50);
+    congested_group = UINT32_MAX;
+    for (int i = 0; i < replies; i++)
+        assert_int_not_equal(client_reply(writer, &reply).data[0], '-');
+    client_check(searcher, COUNT, total);
+    buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
+TEST(searches_do_not_wait_behind_a_transaction_that_waits_for_the_queue_of_their_index)
+{
+    search_while_a_writer_waits("DEL d:{a} d:{b}", 1, "*1\r\n:0\r\n");
+    search_while_a_writer_waits("MULTI\r\nGET {b}\r\nHSET d:{a}2 t x\r\nEXEC", 4, "*1\r\n:3\r\n");
+    search_while_a_writer_waits("BEGIN\r\nDEL d:{b}\r\nDEL d:{a}\r\nCOMMIT", 4, "*1\r\n:0\r\n");
+}
+
+/* ---- turns ---- */
 
 static void send_turn(struct client *k, int kind, struct prng *random)
 {
