@@ -1,8 +1,9 @@
 /* Runs the plan of FT.AGGREGATE (aggregate.h).
  *
  * Every row has a *rank*, which is a byte string that gives its place in the current order. A
- * document's rank is its KNN distance, if there is one, and its key. A bucket's rank is its key
- * cells. A sort puts its own keys before the rank, so ties are broken alike on every layout.
+ * document's rank is its KNN distance or hybrid score, if there is one, and its key. A bucket's
+ * rank is its key cells. A sort puts its own keys before the rank, so ties are broken alike on
+ * every layout.
  *
  * A flushed sort is the number of rows that it has seen (varint), and then the rank (blob) and the
  * cells (blob) of each row that it has kept. */
@@ -202,6 +203,7 @@ static bool visit(struct search *s, void *state, const struct search_hit *hit)
     buf_clear(&p->rank);
     if (s->knn_distance >= 0)
         cell_put_order(s->view, &p->rank, cell_of_number(hit->distance[s->knn_distance]), false);
+    if (p->is_hybrid) cell_put_order(s->view, &p->rank, cell_of_number(hit->score), true);
     if (!view_work(s->view, 5 * (uint64_t)p->documents.count) ||
         !cell_reserve(s->view, &p->rank, hit->key.size))
         return false;
@@ -346,11 +348,12 @@ static void reply_properties(struct aggregate_plan *p, struct reply *out,
 
 static void reply_rows(struct aggregate_plan *p, struct reply *out, const struct stage *stage)
 {
+    bool is_wrapped = out->version == 3 && !p->is_hybrid;
     for (size_t i = stage->offset; i < kept_count(stage); i++) {
         if (!decode_row(p, stage->shape, kept_rows(stage)[i]->cells)) return;
-        if (out->version == 3) reply_map(out, 2), reply_simple(out, "extra_attributes");
+        if (is_wrapped) reply_map(out, 2), reply_simple(out, "extra_attributes");
         reply_properties(p, out, stage->shape);
-        if (out->version == 3) reply_simple(out, "values"), reply_array(out, 0);
+        if (is_wrapped) reply_simple(out, "values"), reply_array(out, 0);
     }
 }
 
@@ -373,6 +376,18 @@ void aggregate_reply_tail(struct reply *out, uint64_t total)
     reply_simple(out, "warning"), reply_array(out, 0);
 }
 
+/* A command cannot read a clock, so the time that clients expect is 0. */
+static void reply_hybrid(struct aggregate_plan *p, struct reply *out, const struct stage *stage,
+                         size_t rows)
+{
+    reply_map(out, 4);
+    reply_simple(out, "total_results"), reply_i64(out, (int64_t)stage->seen);
+    reply_simple(out, "results"), reply_array(out, rows);
+    reply_rows(p, out, stage);
+    reply_simple(out, "warnings"), reply_array(out, 0);
+    reply_simple(out, "execution_time"), reply_double(out, 0);
+}
+
 static bool reply(struct search *s, void *state, struct reply *out)
 {
     struct aggregate_plan *p = state;
@@ -381,6 +396,7 @@ static bool reply(struct search *s, void *state, struct reply *out)
         if (p->stage[at]->kind >= STAGE_SORT && !drain(p, at)) return false;
     if (!trim(s->view, last)) return false;
     size_t count = kept_count(last) > last->offset ? kept_count(last) - last->offset : 0;
+    if (p->is_hybrid) return reply_hybrid(p, out, last, count), true;
     if (p->has_cursor) reply_array(out, 2);
     aggregate_reply_head(out, count, last->seen);
     reply_rows(p, out, last);

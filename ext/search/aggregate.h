@@ -70,9 +70,14 @@ struct aggregate_plan {
     struct stage *stage[AGGREGATE_STAGES_MAX + 1];
     uint32_t stage_count, boundary;
     bool has_cursor; /* the reply is a pair of all rows and the cursor 0 */
+    bool is_hybrid;  /* the rows begin in descending order of their scores */
     struct buf rank, order, encoded;
 };
 
 bool aggregate_parse(struct search *s, struct aggregate_plan *plan);
+/* Parses the steps of FT.HYBRID from argument number `at` on. Its hits have a score, and
+ * `score_count` further scores in the place of the distances. Those with a name become columns. */
+bool aggregate_parse_hybrid(struct search *s, struct aggregate_plan *plan, uint32_t at,
+                            const struct bytes *score_names, uint32_t score_count);
 
 #endif

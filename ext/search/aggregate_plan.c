@@ -1,4 +1,4 @@
-/* Parses the arguments of FT.AGGREGATE into a plan. */
+/* Parses the arguments of FT.AGGREGATE, or the steps of FT.HYBRID, into a plan. */
 #include "ext/search/aggregate.h"
 
 #include "ext/search/term.h"
@@ -20,7 +20,7 @@ struct parser {
     uint32_t at;
     struct row_shape *shape;
     bool collected; /* the plan has reached its boundary */
-    bool loads_all;
+    bool has_load, loads_all;
 };
 
 static bool take(struct parser *p, const char *word)
@@ -114,11 +114,17 @@ static bool load_column(struct parser *p, struct bytes name, struct bytes source
     return c;
 }
 
+static bool load_property(struct parser *p, struct bytes name)
+{
+    return load_column(p, name, name, COLUMN_FIELD);
+}
+
 static bool parse_load(struct parser *p)
 {
     struct cmd_args list = {0};
     if (p->shape != &p->plan->documents)
         return search_fail(p->search, "ERR LOAD cannot follow GROUPBY");
+    p->has_load = true;
     if (take(p, "*")) return p->loads_all = true;
     if (!take_list(p, "LOAD", &list)) return false;
     for (uint32_t i = 0; i < list.count; i++) {
@@ -158,9 +164,11 @@ static bool open_columns(struct parser *p)
 {
     struct search *s = p->search;
     struct row_shape *shape = &p->plan->documents;
+    bool is_hybrid = p->plan->is_hybrid;
+    if (is_hybrid && !p->has_load && !load_property(p, BYTES("__key"))) return false;
     for (uint32_t i = 0; i < s->distance_count; i++)
-        if (!load_column(p, s->distance_name[i], s->distance_name[i], COLUMN_FIELD)) return false;
-    if (s->needs_scores && !load_column(p, BYTES("__score"), BYTES("__score"), COLUMN_FIELD))
+        if (s->distance_name[i].size && !load_property(p, s->distance_name[i])) return false;
+    if (s->needs_scores && !(is_hybrid && p->has_load) && !load_property(p, BYTES("__score")))
         return false;
     if (p->loads_all && !load_column(p, BYTES("*"), BYTES("*"), COLUMN_ALL)) return false;
     for (uint32_t i = 0; i < shape->count; i++)
@@ -183,7 +191,7 @@ static struct stage *append_stage(struct parser *p, enum stage_kind kind)
 static struct stage *add_stage(struct parser *p, enum stage_kind kind)
 {
     if (p->plan->stage_count < AGGREGATE_STAGES_MAX) return append_stage(p, kind);
-    search_fail_with(p->search, FAILURE_LIMIT, "ERR FT.AGGREGATE may have at most %d steps",
+    search_fail_with(p->search, FAILURE_LIMIT, "ERR a command may have at most %d steps",
                      AGGREGATE_STAGES_MAX);
     return NULL;
 }
@@ -349,6 +357,25 @@ static bool parse_cursor(struct parser *p)
     return true;
 }
 
+static bool parse_aggregate_option(struct parser *p)
+{
+    if (take(p, "ADDSCORES")) return p->search->needs_scores = true;
+    if (take(p, "WITHCOUNT") || take(p, "WITHOUTCOUNT")) return true;
+    if (take(p, "WITHCURSOR")) return parse_cursor(p);
+    return search_parse_option(p->search, &p->at);
+}
+
+/* NOSORT permits any order, and so also that of the scores. */
+static bool parse_hybrid_option(struct parser *p)
+{
+    struct bytes name = p->search->args.v[p->at];
+    if (take(p, "NOSORT")) return true;
+    if (bytes_equal_nocase(name, "PARAMS") || bytes_equal_nocase(name, "TIMEOUT") ||
+        bytes_equal_nocase(name, "DIALECT"))
+        return search_parse_option(p->search, &p->at);
+    return search_fail_unknown(p->search, p->at);
+}
+
 static bool parse_step(struct parser *p)
 {
     if (take(p, "LOAD")) return parse_load(p);
@@ -357,26 +384,48 @@ static bool parse_step(struct parser *p)
     if (take(p, "GROUPBY")) return parse_group(p);
     if (take(p, "SORTBY")) return parse_sort(p);
     if (take(p, "LIMIT")) return parse_limit(p);
-    if (take(p, "ADDSCORES")) return p->search->needs_scores = true;
-    if (take(p, "WITHCOUNT") || take(p, "WITHOUTCOUNT")) return true;
-    if (take(p, "WITHCURSOR")) return parse_cursor(p);
-    return search_parse_option(p->search, &p->at);
+    return p->plan->is_hybrid ? parse_hybrid_option(p) : parse_aggregate_option(p);
+}
+
+static bool parse_steps(struct parser *p)
+{
+    struct search *s = p->plan->search = p->search;
+    p->plan->arena.view = p->plan->scratch.view = s->view;
+    while (p->at < s->args.count)
+        if (!view_work(s->view, 200) || !parse_step(p)) return false;
+    return true;
+}
+
+/* Ends the plan with a sort. Unless a step has limited the rows, it passes on `limit` of them. */
+static bool finish_plan(struct parser *p, uint64_t limit)
+{
+    struct aggregate_plan *plan = p->plan;
+    bool sorted = plan->stage_count && plan->stage[plan->stage_count - 1]->kind == STAGE_SORT;
+    if (!open_columns(p) || (!sorted && !append_stage(p, STAGE_SORT))) return false;
+    for (uint32_t i = 0; i < plan->stage_count; i++) {
+        struct row_shape *shape = plan->stage[i]->shape;
+        if (plan->stage[i]->has_limit || plan->stage[i]->has_max) limit = NO_LIMIT;
+        if (!shape->row)
+            shape->row = cell_arena_alloc(&plan->arena, shape->count * sizeof *shape->row);
+    }
+    if (!sorted) plan->stage[plan->stage_count - 1]->limit = limit;
+    return !p->search->view->missed;
 }
 
 bool aggregate_parse(struct search *s, struct aggregate_plan *plan)
 {
     struct parser p = {.search = s, .plan = plan, .at = 3, .shape = &plan->documents};
-    plan->search = s;
-    plan->arena.view = plan->scratch.view = s->view;
-    while (p.at < s->args.count)
-        if (!view_work(s->view, 200) || !parse_step(&p)) return false;
-    if (!search_parse_query(s) || !open_columns(&p)) return false;
-    bool sorted = plan->stage_count && plan->stage[plan->stage_count - 1]->kind == STAGE_SORT;
-    if (!sorted && !append_stage(&p, STAGE_SORT)) return false;
-    for (uint32_t i = 0; i < plan->stage_count; i++) {
-        struct row_shape *shape = plan->stage[i]->shape;
-        if (!shape->row)
-            shape->row = cell_arena_alloc(&plan->arena, shape->count * sizeof *shape->row);
-    }
-    return !s->view->missed;
+    return parse_steps(&p) && search_parse_query(s, s->args.v[2]) && finish_plan(&p, NO_LIMIT);
+}
+
+bool aggregate_parse_hybrid(struct search *s, struct aggregate_plan *plan, uint32_t at,
+                            const struct bytes *score_names, uint32_t score_count)
+{
+    struct parser p = {.search = s, .plan = plan, .at = at, .shape = &plan->documents};
+    plan->is_hybrid = s->needs_scores = true;
+    s->dialect = 2;
+    if (!parse_steps(&p) || !search_parse_query(s, BYTES("*"))) return false;
+    for (; s->distance_count < score_count; s->distance_count++)
+        s->distance_name[s->distance_count] = score_names[s->distance_count];
+    return finish_plan(&p, SORT_LIMIT_DEFAULT);
 }

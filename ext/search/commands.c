@@ -6,11 +6,12 @@
 #include "ext/search/search.h"
 #include "redis/index/indexer.h"
 
-#define SEARCH(name, arity, flags, function, complexity, summary, syntax, ...)                     \
+#define SEARCH_SINCE(since, name, arity, flags, function, complexity, summary, syntax, ...)        \
     {                                                                                              \
         name, NULL, arity, CMD_SCANS_KEYSPACE | (flags), 0, 0, 0, CMD_FANOUT_SCATTER, function,    \
-            "search", "synod 0.11", complexity, summary, syntax, __VA_ARGS__                       \
+            "search", since, complexity, summary, syntax, __VA_ARGS__                              \
     }
+#define SEARCH(...) SEARCH_SINCE("synod 0.11", __VA_ARGS__)
 
 static const struct command search_commands[] = {
     SEARCH("ft._list", -1, CMD_READONLY, ft_list, "O(N) where N is the number of indexes",
@@ -57,6 +58,19 @@ static const struct command search_commands[] = {
            "O(G) where G is the number of groups, plus O(N) to delete N documents",
            "Drops a search index, and with DD deletes its documents", "index [DD]",
            .traits = CMD_AUDITED),
+    SEARCH_SINCE(
+        "synod 0.14", "ft.hybrid", -7, CMD_READONLY, ft_hybrid,
+        "O(G + N + V) where G is the number of groups, N the matches and V the vectors",
+        "Combines a text search and a vector search of an index into one ranking",
+        "index SEARCH query [SCORER scorer] [YIELD_SCORE_AS name] VSIM vector-field vector "
+        "[KNN nargs K k | RANGE nargs RADIUS radius] [FILTER query] [YIELD_SCORE_AS name] "
+        "[COMBINE <RRF | LINEAR> nargs [WINDOW count] [CONSTANT weight | ALPHA weight BETA "
+        "weight]] "
+        "[LOAD count field [field ...]] [GROUPBY count property [property ...] "
+        "[REDUCE function count [argument ...] [AS name]]] [APPLY expression AS name] "
+        "[SORTBY count property [ASC | DESC]] [FILTER expression] [LIMIT offset count] "
+        "[PARAMS count name value [name value ...]]",
+        .cluster_version = SEARCH_CLUSTER_VERSION_HYBRID),
     SEARCH("ft.info", -2, CMD_READONLY, ft_info, "O(G) where G is the number of groups",
            "Returns the schema, size and progress of a search index", "index [VALKEY]"),
     SEARCH("ft.search", -3, CMD_READONLY, ft_search,

@@ -148,7 +148,8 @@ static bool parse(struct search *s, void *state)
     *f = (struct ft_search){.limit = LIMIT_DEFAULT, .returns_all = true, .search = s};
     for (uint32_t at = 3; at < s->args.count;)
         if (!parse_argument(s, f, &at)) return false;
-    if (!search_parse_query(s) || !open_columns(s, f) || !highlight_check_fields(s, &f->highlight))
+    if (!search_parse_query(s, s->args.v[2]) || !open_columns(s, f) ||
+        !highlight_check_fields(s, &f->highlight))
         return false;
     f->no_content |= !f->returns_all && !column_count(f);
 
@@ -385,10 +386,23 @@ static bool reload_page(struct search *s, struct ft_search *f)
         return false;
     f->total = total;
     f->offset = 0;
-    /* A key that another transaction kept alive in the first round may have expired since. */
-    if (row_count(f) != count)
-        scatter_retry(s->view, NULL, "documents expired during the search; search again");
+    if (row_count(f) != count) search_retry_after_expiry(s);
     return !s->view->missed;
+}
+
+bool ft_search_rank(struct search *s, void *state, struct search_ranking *out)
+{
+    struct ft_search *f = state;
+    if (!sort_rows(s, f) || !view_allocates(s->view, row_count(f) * sizeof *out->hit)) return false;
+    out->hit = mem_alloc((row_count(f) + 1) * sizeof *out->hit);
+    for (out->count = 0; out->count < row_count(f); out->count++) {
+        const struct row *r = row_at(f, out->count);
+        if (r->order.size != 1 + sizeof(double)) return search_fail_malformed(s);
+        double number = term_number(bytes_of(r->order.data + 1, sizeof(double)));
+        out->hit[out->count] =
+            (struct keyed){r->hit.key, s->knn_distance < 0 ? r->hit.score : number};
+    }
+    return true;
 }
 
 static void reply_sort_key(struct search *s, struct ft_search *f, const struct row *r,

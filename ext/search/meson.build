@@ -4,8 +4,8 @@ search_libraries = [dependency('libutf8proc').partial_dependency(link_args: true
 search_lib = static_library('synod_search',
   'aggregate.c', 'aggregate_cell.c', 'aggregate_group.c', 'aggregate_plan.c', 'aggregate_sum.c', 'anchor.c',
   'catalog_access.c', 'code_table.c', 'commands.c', 'doc_set.c', 'document.c', 'expression.c',
-  'expression_functions.c', 'ft_info.c', 'ft_search.c', 'fuzzy.c', 'highlight.c', 'index_state.c', 'manage.c',
-  'match.c', 'page.c', 'postings.c', 'query.c', 'query_field.c', 'record.c', 'record_build.c', 'rows.c',
+  'expression_functions.c', 'ft_info.c', 'ft_search.c', 'fuzzy.c', 'highlight.c', 'hybrid.c', 'index_state.c',
+  'manage.c', 'match.c', 'page.c', 'postings.c', 'query.c', 'query_field.c', 'record.c', 'record_build.c', 'rows.c',
   'rows_write.c', 'schema.c', 'search.c', 'search_group.c', 'search_load.c', 'search_options.c', 'search_visit.c',
   'term.c', 'text.c', 'vector.c', 'vector_bits.c', 'vector_code.c',
   include_directories: root_inc, dependencies: [redis_dep, search_libraries])

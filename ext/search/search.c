@@ -6,7 +6,10 @@
  * 2. SCATTER_WORDS returns the skipped counts, unless there is at most one hit to be ordered.
  * 3. SCATTER_SEARCH returns the hits.
  * 4. If most contents would be discarded, round 3 omits them, and search_reload fetches those of
- *    the chosen page. */
+ *    the chosen page.
+ *
+ * A command with subqueries runs rounds 1 and 2 for the first of them, round 3 for each, and round
+ * 4 for the documents that it chooses. */
 #include "redis/command/follow.h"
 #include "ext/search/search_run.h"
 
@@ -34,9 +37,11 @@ struct round {
 struct coordinator {
     struct search_run run; /* first, so that search_reload can convert its address */
     struct reply *out;
-    struct buf args, changed, statistics;
+    struct buf args, changed, statistics, chosen;
     struct round counts, hits, reloaded;
     uint64_t slots_pending; /* of the backfill */
+    uint32_t fields_needed; /* no query uses a field with this number or a higher one */
+    bool is_subquery;
 };
 
 static void round_deinit(struct round *r)
@@ -153,7 +158,7 @@ static bool count_documents(struct coordinator *c)
     struct search *s = &r->search;
     uint32_t word_count = search_run_counts_words(r) ? r->query.word_count : 0;
     struct totals t = {.having = mem_zalloc((word_count + 1) * sizeof *t.having)};
-    if (word_count) r->request.args = buf_bytes(&c->args);
+    if (!word_count) r->request.args = (struct bytes){0};
     /* The weight of a query's only word does not change the order. */
     uint8_t unweighted = word_count == 1 && s->scores_only_order ? SEARCH_UNWEIGHTED : 0;
     if (word_count && s->scores_only_order) r->request.flags = SEARCH_MAY_SKIP_WORDS | unweighted;
@@ -223,7 +228,8 @@ static bool merge_nearest(struct search_run *r, const struct round *round)
 static bool collect_hits(struct coordinator *c, struct round *round)
 {
     struct search_run *r = &c->run;
-    if (!run_round(c, SCATTER_SEARCH, !r->search.defers_contents, round)) return false;
+    bool last = !r->search.defers_contents && !c->is_subquery;
+    if (!run_round(c, SCATTER_SEARCH, last, round)) return false;
     if (r->query.knn) return merge_nearest(r, round);
     for (uint32_t i = 0; i < answer_count(round); i++)
         if (!r->ops->merge(&r->search, r->state, answer_at(round, i))) return false;
@@ -237,6 +243,11 @@ bool search_reload(struct search *s, struct bytes keys)
     c->run.request.flags = SEARCH_RELOADS;
     c->run.request.reloaded = keys;
     return collect_hits(c, &c->reloaded);
+}
+
+void search_retry_after_expiry(struct search *s)
+{
+    scatter_retry(s->view, NULL, "documents expired during the search; search again");
 }
 
 /* ---- the command ---- */
@@ -255,6 +266,76 @@ static bool encode_args(struct coordinator *c)
     return true;
 }
 
+static bool coordinator_begin(struct coordinator *c)
+{
+    const struct query *q = &c->run.query;
+    if (!search_run_parse(&c->run) || !encode_args(c) || !list_changed_keys(c)) return false;
+    c->run.request.args = buf_bytes(&c->args);
+    c->fields_needed = q->named_fields;
+    for (const struct query_node *n = q->allocated; n; n = n->allocated_before)
+        if (n->kind == QUERY_TERMS && n->field >= c->fields_needed)
+            c->fields_needed = n->field + 1u;
+    return true;
+}
+
+static void coordinator_deinit(struct coordinator *c)
+{
+    search_run_deinit(&c->run);
+    round_deinit(&c->counts);
+    round_deinit(&c->hits);
+    round_deinit(&c->reloaded);
+    buf_deinit(&c->args);
+    buf_deinit(&c->changed);
+    buf_deinit(&c->statistics);
+    buf_deinit(&c->chosen);
+}
+
+/* Only the first subquery takes the lock, so that the others read the state that it has pinned. */
+static bool rank_subqueries(struct coordinator *c, struct coordinator *sub,
+                            struct search_ranking *ranking)
+{
+    uint32_t count = c->run.search.subquery_count;
+    for (uint32_t i = 0; i < count; i++) {
+        if (!coordinator_begin(&sub[i])) return false;
+        if (sub[i].fields_needed > c->fields_needed) c->fields_needed = sub[i].fields_needed;
+    }
+    if (sub->run.query.knn)
+        return search_fail(&c->run.search, "ERR SEARCH cannot have a KNN clause; use VSIM for it");
+    bool done = count_documents(sub);
+    c->slots_pending = sub->slots_pending;
+    for (uint32_t i = 0; done && i < count; i++)
+        done = collect_hits(&sub[i], &sub[i].hits) &&
+               ft_search_rank(&sub[i].run.search, sub[i].run.state, &ranking[i]);
+    return done;
+}
+
+static bool collect_combined_hits(struct coordinator *c)
+{
+    struct search_run *r = &c->run;
+    struct search *s = &r->search;
+    struct coordinator *sub = mem_zalloc(s->subquery_count * sizeof *sub);
+    struct search_ranking ranking[SEARCH_SUBQUERIES_MAX] = {0};
+    for (uint32_t i = 0; i < s->subquery_count; i++) {
+        sub[i].run.search = (struct search){s->view, s->subquery[i], s->schema};
+        sub[i].run.request = (struct search_request){SEARCH_FT_SEARCH, 0, r->request.index_id,
+                                                     r->request.definition};
+        sub[i].is_subquery = true;
+    }
+    bool done = rank_subqueries(c, sub, ranking) &&
+                r->ops->combine(s, r->state, ranking, &c->chosen, &c->statistics);
+    for (uint32_t i = 0; i < s->subquery_count; i++) {
+        const struct buf *error = &sub[i].run.error;
+        if (error->size)
+            (void)search_fail_with(s, search_run_failure(&sub[i].run), "%.*s", (int)error->size,
+                                   (const char *)error->data);
+        mem_free(ranking[i].hit);
+        coordinator_deinit(&sub[i]);
+    }
+    mem_free(sub);
+    r->request.statistics = buf_bytes(&c->statistics);
+    return done && search_reload(s, buf_bytes(&c->chosen));
+}
+
 static bool check_loaded(struct view *v)
 {
     if (!follow_is_loading(v)) return true;
@@ -267,7 +348,6 @@ static bool check_loaded(struct view *v)
 static bool may_use_replaced(struct coordinator *c, const struct catalog_entry *e,
                              struct catalog_entry *replaced)
 {
-    const struct query *q = &c->run.query;
     struct view *v = c->run.search.view;
     struct catalog catalog;
     if (e->replaced || !catalog_read(v, &catalog) ||
@@ -276,9 +356,7 @@ static bool may_use_replaced(struct coordinator *c, const struct catalog_entry *
     struct schema *old = catalog_schema(v, replaced);
     uint32_t fields = old ? old->field_count : 0;
     schema_free(old);
-    for (const struct query_node *n = q->allocated; n; n = n->allocated_before)
-        if (n->kind == QUERY_TERMS && n->field >= fields) return false;
-    return !v->missed && q->named_fields <= fields;
+    return !v->missed && c->fields_needed <= fields;
 }
 
 /* `e` is borrowed from the view, so only its numbers remain valid. */
@@ -292,8 +370,9 @@ static void search_index(struct view *v, const struct cmd_args *a, struct reply 
     if (!schema) return;
     r->request = (struct search_request){(uint8_t)command, 0, e->id, schema->definition};
     if (check_loaded(v) && catalog_permits(v, a, schema, CATALOG_READS, out) &&
-        search_run_parse(r) && encode_args(&c) && list_changed_keys(&c) && count_documents(&c) &&
-        collect_hits(&c, &c.hits))
+        coordinator_begin(&c) &&
+        (r->ops->combine ? collect_combined_hits(&c)
+                         : count_documents(&c) && collect_hits(&c, &c.hits)))
         (void)r->ops->reply(&r->search, r->state,
                             &(struct reply){out->out, r->search.is_valkey ? 2 : out->version});
     if (r->error.size && !v->missed) reply_relay(out, search_run_failure(r), buf_bytes(&r->error));
@@ -302,13 +381,7 @@ static void search_index(struct view *v, const struct cmd_args *a, struct reply 
     else if (c.slots_pending)
         wait_for_backfill(&c, c.slots_pending);
 
-    search_run_deinit(r);
-    round_deinit(&c.counts);
-    round_deinit(&c.hits);
-    round_deinit(&c.reloaded);
-    buf_deinit(&c.args);
-    buf_deinit(&c.changed);
-    buf_deinit(&c.statistics);
+    coordinator_deinit(&c);
     schema_free(schema);
 }
 

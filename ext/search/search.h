@@ -1,6 +1,6 @@
-/* The driver of FT.SEARCH and FT.AGGREGATE. It finds the index, checks permissions, runs the query
- * in every group at one point in the serial order (scatter.h), and overlays the transaction's own
- * writes. A command supplies only a `struct search_ops`:
+/* The driver of FT.SEARCH, FT.AGGREGATE and FT.HYBRID. It finds the index, checks permissions, runs
+ * the query in every group at one point in the serial order (scatter.h), and overlays the
+ * transaction's own writes. A command supplies only a `struct search_ops`:
  *
  *   coordinator:  parse                          merge (once per answer), reply
  *   each group:   parse, visit (per hit), flush
@@ -16,15 +16,17 @@
 #define SYNOD_EXT_SEARCH_SEARCH_H
 
 #include "redis/index/scatter.h"
-#include "ext/search/schema.h"
+#include "ext/search/doc_set.h"
 
-#define SEARCH_DISTANCES_MAX    4               /* vector clauses in one query */
+#define SEARCH_DISTANCES_MAX    4 /* vector clauses in one query */
+#define SEARCH_SUBQUERIES_MAX   2
 #define SEARCH_LIMIT_MAX        1000000         /* the largest offset, and the largest limit */
 #define SEARCH_LIMIT_LIFTED_MAX (INT64_MAX / 8) /* the same with SEARCH_UNLIMITED_OPTION */
 #define SEARCH_TIMEOUT_MS_MAX   5000            /* also the default; half of a command's deadline */
 
 /* The numbers are sent between nodes. */
-enum search_command { SEARCH_FT_SEARCH, SEARCH_FT_AGGREGATE, SEARCH_COMMANDS };
+enum search_command { SEARCH_FT_SEARCH, SEARCH_FT_AGGREGATE, SEARCH_FT_HYBRID, SEARCH_COMMANDS };
+#define SEARCH_CLUSTER_VERSION_HYBRID 27
 
 /* One run of a command, at its coordinator or in a group. */
 struct search {
@@ -56,6 +58,18 @@ struct search {
     /* `parse` sets has_contents if `flush` loads fields. If most of those would be discarded, the
      * driver sets defers_contents. `flush` must then load none, and `reply` calls search_reload. */
     bool has_contents, defers_contents;
+
+    /* At the coordinator, `parse` may set the arguments of FT.SEARCH commands without contents.
+     * They read the same state as the command, which must have `combine`. Only the first may need
+     * scores, and only the others may have a KNN clause. */
+    struct cmd_args subquery[SEARCH_SUBQUERIES_MAX];
+    uint32_t subquery_count;
+};
+
+/* The page of a subquery, best first. A hit has its KNN distance, or else its score. */
+struct search_ranking {
+    struct keyed *hit;
+    size_t count;
 };
 
 /* A matching document. The bytes are valid only during the callback. */
@@ -68,7 +82,7 @@ struct search_hit {
 /* `state` has state_size bytes and starts zeroed. `deinit` is always called. */
 struct search_ops {
     size_t state_size;
-    /* Parses s->args from index 3. It must call search_parse_query once, after the options. */
+    /* Parses s->args. It must call search_parse_query once, after the options. */
     bool (*parse)(struct search *s, void *state);
     /* Receives the hits of a group in no particular order. */
     bool (*visit)(struct search *s, void *state, const struct search_hit *hit);
@@ -85,20 +99,30 @@ struct search_ops {
      */
     bool (*may_keep)(struct search *s, void *state, const struct search_hit *bound,
                      struct bytes sort_term);
+    /* Chooses the documents that the groups visit from the rankings of the subqueries. Appends
+     * their keys as blobs, and any `statistics` for the request. */
+    bool (*combine)(struct search *s, void *state, const struct search_ranking *rankings,
+                    struct buf *keys, struct buf *statistics);
 };
-extern const struct search_ops search_ops_search, search_ops_aggregate;
+extern const struct search_ops search_ops_search, search_ops_aggregate, search_ops_hybrid;
+/* Lists the page of a state of search_ops_search that has merged all answers. The caller frees
+ * out->hit with mem_free. The keys are borrowed from the answers. */
+bool ft_search_rank(struct search *s, void *state, struct search_ranking *out);
 
-/* Runs a command whose arguments are its name, an index, a query and options. */
+/* Runs a command whose first argument is an index. */
 void search_run(struct view *v, const struct cmd_args *a, struct reply *out,
                 enum search_command command);
 cmd_fn ft_search; /* FT.SEARCH */
-cmd_fn ft_aggregate;
+cmd_fn ft_aggregate, ft_hybrid;
 /* Write the parts of a reply of FT.AGGREGATE that precede and follow its rows. */
 void aggregate_reply_head(struct reply *out, size_t rows, uint64_t total);
 void aggregate_reply_tail(struct reply *out, uint64_t total);
 /* Repeats the search for only these keys, given as blobs, and merges its answers. They have
  * contents. */
 bool search_reload(struct search *s, struct bytes keys);
+/* Runs the command again, because a later round has not found a key of an earlier one. Another
+ * transaction had kept that key alive, and it has expired since. */
+void search_retry_after_expiry(struct search *s);
 /* The functions of SCATTER_COUNTS, SCATTER_WORDS and SCATTER_SEARCH. */
 scatter_answer_fn search_answer_counts, search_answer_words, search_answer_search;
 
@@ -111,6 +135,8 @@ bool search_fail_with(struct search *s, enum failure why, const char *format, ..
 #define search_fail(s, ...) search_fail_with(s, FAILURE_OWN, __VA_ARGS__)
 /* Like view_work, but also fails once the search has exceeded its TIMEOUT. */
 bool search_work(struct search *s, uint64_t ns);
+/* Fails because of the argument s->args.v[at]. */
+bool search_fail_unknown(struct search *s, uint32_t at);
 /* Fails because a peer's message cannot be decoded. */
 bool search_fail_malformed(struct search *s);
 
@@ -121,7 +147,7 @@ bool search_fail_malformed(struct search *s);
  * UNLIMITED and VALKEY, and fails for any other word. Call it for each argument that the command
  * does not know itself. */
 bool search_parse_option(struct search *s, uint32_t *at);
-bool search_parse_query(struct search *s);
+bool search_parse_query(struct search *s, struct bytes text);
 /* Parses an integer from 0 to `max` for the option `name`, and advances *at. */
 bool search_parse_count(struct search *s, uint32_t *at, const char *name, uint64_t max,
                         uint64_t *count);

@@ -13,6 +13,7 @@ _Static_assert(SEARCH_DISTANCES_MAX == QUERY_VECTORS_MAX, "each vector clause ha
 static const struct search_ops *const commands[SEARCH_COMMANDS] = {
     [SEARCH_FT_SEARCH] = &search_ops_search,
     [SEARCH_FT_AGGREGATE] = &search_ops_aggregate,
+    [SEARCH_FT_HYBRID] = &search_ops_hybrid,
 };
 
 bool search_fail_with(struct search *s, enum failure why, const char *format, ...)
@@ -44,6 +45,12 @@ bool search_fail_malformed(struct search *s)
 {
     return search_fail(s, "ERR a search message from another node is malformed; "
                           "check that all nodes run compatible versions");
+}
+
+bool search_fail_unknown(struct search *s, uint32_t at)
+{
+    return search_fail(s, "ERR the argument '%.*s' at position %u is unknown or not supported",
+                       SEARCH_SHOWN(s->args.v[at]), at);
 }
 
 bool search_parse_count(struct search *s, uint32_t *at, const char *name, uint64_t max,
@@ -155,11 +162,10 @@ bool search_parse_option(struct search *s, uint32_t *at)
         return search_parse_list(s, at, "INFIELDS", &o->fields);
     if (bytes_equal_nocase(name, "timeout"))
         return search_parse_count(s, at, "TIMEOUT", INT64_MAX, &r->timeout_ms);
-    return search_fail(s, "ERR the argument '%.*s' at position %u is unknown or not supported",
-                       SEARCH_SHOWN(name), *at - 1);
+    return search_fail_unknown(s, *at - 1);
 }
 
-bool search_parse_query(struct search *s)
+bool search_parse_query(struct search *s, struct bytes text)
 {
     struct search_run *r = search_run_of(s);
     struct query *q = &r->query;
@@ -167,7 +173,7 @@ bool search_parse_query(struct search *s)
     r->options.dialect = s->dialect;
     if (!r->timeout_ms || r->timeout_ms > SEARCH_TIMEOUT_MS_MAX)
         r->timeout_ms = SEARCH_TIMEOUT_MS_MAX;
-    if (!query_parse(q, s->view, s->schema, s->args.v[2], &r->options, &r->error)) return false;
+    if (!query_parse(q, s->view, s->schema, text, &r->options, &r->error)) return false;
     s->distance_count = q->vector_count;
     for (uint32_t i = 0; i < q->vector_count; i++)
         s->distance_name[i] = buf_bytes(&q->vector[i].name);

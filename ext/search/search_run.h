@@ -32,7 +32,8 @@ struct search_request {
     struct bytes definition;
     struct bytes args;    /* as blobs; empty for a SCATTER_COUNTS that counts no words */
     struct bytes changed; /* the keys that the transaction has written, as blobs */
-    /* The mean length of a document and the idf of each scored word, as doubles; or empty. */
+    /* The mean length of a document and the idf of each scored word, as doubles; or empty.
+     * FT.HYBRID has the scores of the reloaded keys here. */
     struct bytes statistics;
     struct bytes reloaded;
 };

@@ -9,6 +9,7 @@
 #include "ext/search/doc_set.h"
 #include "ext/search/rows.h"
 
+size_t vector_blob_bytes(const struct vector_spec *spec);
 /* Convert a client's blob, or a JSON array, to spec->dimensions floats. They return false if its
  * size is wrong or an element is not a finite number. */
 bool vector_from_blob(const struct vector_spec *spec, struct bytes blob, float *out);

@@ -78,10 +78,16 @@ static bool narrow(double value, float *out)
     return true;
 }
 
-bool vector_from_blob(const struct vector_spec *spec, struct bytes blob, float *out)
+size_t vector_blob_bytes(const struct vector_spec *spec)
 {
     size_t width = spec->element == VECTOR_FLOAT32 ? 4 : spec->element == VECTOR_FLOAT64 ? 8 : 2;
-    if (blob.size != width * spec->dimensions) return false;
+    return width * spec->dimensions;
+}
+
+bool vector_from_blob(const struct vector_spec *spec, struct bytes blob, float *out)
+{
+    size_t width = vector_blob_bytes(spec) / spec->dimensions;
+    if (blob.size != vector_blob_bytes(spec)) return false;
     for (uint32_t i = 0; i < spec->dimensions; i++)
         if (!narrow(element_value(spec->element, blob.data + i * width), &out[i])) return false;
     return true;

@@ -17,8 +17,9 @@ static_library('search_fuzzers', 'fuzz/fuzz_aggregate.c', 'fuzz/fuzz_query.c', i
   dependencies: [redis_dep, cmocka])
 
 sim_extensions += declare_dependency(dependencies: sim_dep, link_whole: static_library('synod_search_sim',
-  'sim/documents.c', 'sim/guest.c', 'sim/index_rows.c', 'sim/search_scan.c', 'sim/search_sim.c',
+  'sim/documents.c', 'sim/guest.c', 'sim/hybrid_check.c', 'sim/index_rows.c', 'sim/search_scan.c',
+  'sim/search_sim.c',
   include_directories: test_inc, dependencies: sim_dep))
 sim_modes += 'search'
-sim_runs += {'searches': [['ci', 'search'], '--mode search --seeds 3 --ticks 2000 --require search_matches,search_rows_compared,search_deferred']}
+sim_runs += {'searches': [['ci', 'search'], '--mode search --seeds 3 --ticks 2000 --require search_matches,search_rows_compared,search_deferred,search_hybrid']}
 sim_common_cases += ['search_matches', 'search_own_writes', 'search_scattered', 'search_offloaded', 'search_denied']

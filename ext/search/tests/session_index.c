@@ -7,13 +7,15 @@
 /* Only a node can create and maintain an index, so this one has keys that no request names. */
 static void add_index(struct world *w)
 {
-    static const char *const words[] = {"m0", "PREFIX", "1",  "d",  "SCHEMA",
-                                        "m0", "TEXT",   "m1", "TAG"};
+    static const char *const words[] = {
+        "m0", "PREFIX", "1",    "d", "SCHEMA", "m0",      "TEXT", "m1", "TAG",
+        "v",  "VECTOR", "FLAT", "6", "TYPE",   "FLOAT32", "DIM",  "1",  "DISTANCE_METRIC",
+        "L2"};
     struct buf definition = {0}, key = {0}, row = {0};
     struct record_parts parts = {0};
     struct index_rows rows;
     struct object o;
-    EXPECT_RUN(w, "hset d0 m0 'm0 m1' m1 m1", "2");
+    EXPECT_RUN(w, "hset d0 m0 'm0 m1' m1 m1 v aaac", "3");
     EXPECT_RUN(w, "hset d1 m0 m1 m2 7", "2");
     for (size_t i = 0; i < sizeof words / sizeof *words; i++)
         buf_blob(&definition, bytes_str(words[i]));

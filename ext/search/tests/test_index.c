@@ -1259,14 +1259,21 @@ TEST(a_word_without_a_field_waits_for_the_new_text_fields_of_an_altered_index, C
 {
     struct fixture f;
     set_up(&f, 3, 1, 1);
-    client_check(f.k, "FT.CREATE ix PREFIX 1 d: SCHEMA t TEXT", OK);
+    struct client *hybrid = client_open(&f.c, 0);
+    client_check(f.k,
+                 "FT.CREATE ix PREFIX 1 d: SCHEMA t TEXT v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 "
+                 "DISTANCE_METRIC L2",
+                 OK);
     add_documents(&f, "d:", 1500);
     client_check(f.k, "FT.ALTER ix SCHEMA ADD x TEXT", OK);
     cluster_run(&f.c, 1100);
     assert_in_range(timed_reply(&f, "FT.SEARCH ix @t:a0 LIMIT 0 0", ":300\r"), 0, 50);
     assert_in_range(timed_reply(&f, "FT.SEARCH ix a0 INFIELDS 1 t LIMIT 0 0", ":300\r"), 0, 50);
     assert_int_equal(info_number(&f, "indexing"), 1);
+    client_sendf(hybrid, "FT.HYBRID ix SEARCH oak VSIM @v abcA KNN 2 K 1 LIMIT 0 0");
     expect_reply(&f, "FT.SEARCH ix oak LIMIT 0 0", ":1500\r");
+    (void)client_reply(hybrid, &f.reply);
+    assert_in_range(atol(reply_part_after(&f, "total_results\r\n:")), 20, 21);
     tear_down(&f);
 }
 

@@ -139,6 +139,37 @@ TEST(writers_do_not_wait_for_the_counts_of_words_and_all_rounds_read_one_state)
     cluster_deinit(&c);
 }
 
+/* The writes come before the first, the second and the third of its rounds ends. */
+TEST(both_rankings_and_the_contents_of_a_hybrid_search_come_from_one_state)
+{
+    struct cluster c;
+    struct buf before = {0}, after = {0};
+    const char *search = "FT.HYBRID text SEARCH oak VSIM @v aaaa LOAD 2 @__key @t";
+    cluster_init(&c, 3, GROUPS, 3);
+    struct client *searcher = client_open(&c, 0), *writer = client_open(&c, 1);
+    client_check(
+        writer,
+        "FT.CREATE text SCHEMA t TEXT v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2", OK);
+    client_check(writer, "HSET {a} t oak v bbbb\r\nHSET {b} t elm v aaab", ":2\r\n:2\r\n");
+    client_sendf(searcher, "%s", search);
+    (void)client_reply(searcher, &before);
+    assert_non_null(memmem(before.data, before.size, "elm", 3));
+
+    slow_cluster = &c, slow_ms = 1000;
+    client_sendf(searcher, "%s", search);
+    cluster_run(&c, 50);
+    check_within(writer, "HSET {c} t oak v aaaa", ":2\r\n", 50);
+    cluster_run(&c, 1000);
+    check_within(writer, "HSET {b} t pine", ":0\r\n", 50);
+    cluster_run(&c, 1000);
+    check_within(writer, "DEL {a}", ":1\r\n", 50);
+    assert_int_equal(searcher->got.size, 0);
+    assert_true(bytes_equal(client_reply(searcher, &after), buf_bytes(&before)));
+    slow_cluster = NULL;
+    buf_deinit(&before), buf_deinit(&after);
+    cluster_deinit(&c);
+}
+
 TEST(a_search_inside_multi_stops_only_the_writers_of_its_index_until_the_commit)
 {
     struct cluster c;

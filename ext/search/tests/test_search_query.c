@@ -693,3 +693,97 @@ TEST(expressions_take_times_apart_and_change_case)
                             cases[i][1]);
     pair_close(p);
 }
+
+/* ---- FT.HYBRID ---- */
+
+/* By text, the order is b, a. The squared distances from the origin are 4 (a), 9 (b) and 64 (c). */
+#define HYBRID(options) "FT.HYBRID ix SEARCH oak " options " " ORIGIN
+#define RANKS(options, total, rows)                                                                \
+    EXPECT(HYBRID(options), "total_results " #total " results " rows "warnings execution_time 0")
+
+TEST(a_hybrid_search_combines_ranks_or_scores)
+{
+    struct pair *p = pair_open();
+    add_trees(p);
+    RANKS("VSIM @v $q COMBINE RRF 2 CONSTANT 1", 3,
+          "__key a __score 0.833333333333 __key b __score 0.833333333333 __key c __score 0.25 ");
+    RANKS("VSIM @v $q LIMIT 2 5", 3, "__key c __score 0.015873015873 "); /* 1 / 63 */
+    RANKS("VSIM @v $q COMBINE RRF 4 WINDOW 1 CONSTANT 0", 2,
+          "__key a __score 1 __key b __score 1 ");
+    RANKS("VSIM @v $q KNN 2 K 1 FILTER @n:[3] COMBINE RRF 2 CONSTANT 0 YIELD_SCORE_AS s LOAD 1 @n",
+          3, "n 2.5 s 1 n 3 s 1 n 1 s 0.5 ");
+    RANKS("SCORER DOCSCORE YIELD_SCORE_AS t VSIM @v $q RANGE 2 RADIUS 4 YIELD_SCORE_AS d "
+          "COMBINE LINEAR 4 ALPHA 2 BETA 10",
+          2, "__key a t 1 d 0.2 __score 4 __key b t 1 __score 2 ");
+    RANKS("VSIM @v \"\\x00\\x00\\x00\\x41\" FILTER 3 @t:{x} POLICY ADHOC "
+          "COMBINE LINEAR 4 ALPHA 0 BETA 1 NOSORT LIMIT 0 1",
+          3, "__key c __score 1 ");
+    pair_close(p);
+}
+
+TEST(the_text_score_of_a_hybrid_search_is_that_of_ft_search)
+{
+    struct pair *p = pair_open();
+    double expected, score, combined;
+    add_trees(p);
+    assert_int_equal(sscanf(run(p, "FT.SEARCH ix oak WITHSCORES"), "2 b %lf", &expected), 1);
+    const char *reply =
+        run(p, "%s", HYBRID("YIELD_SCORE_AS t VSIM @v $q COMBINE LINEAR 0 SORTBY 2 @t DESC"));
+    assert_int_equal(
+        sscanf(reply, "total_results 3 results t %lf __key b __score %lf", &score, &combined), 2);
+    assert_true(fabs(score - expected) < 1e-11 && fabs(combined - 0.3 * score - 0.07) < 1e-11);
+    pair_close(p);
+}
+
+TEST(the_steps_of_a_hybrid_search_see_all_documents_of_both_rankings)
+{
+    struct pair *p = pair_open();
+    add_trees(p);
+    RANKS("VSIM @v $q GROUPBY 0 REDUCE SUM 1 @n AS sum", 1, "sum 6.5 ");
+    RANKS("VSIM @v $q LOAD 1 @n APPLY @n*2 AS m FILTER @m>2 SORTBY 2 @m DESC", 2,
+          "n 3 m 6 n 2.5 m 5 ");
+    for (int i = 0; i < 30; i++) run(p, "HSET k%d title oak", i);
+    RANKS("VSIM @v $q LIMIT 0 0", 23, "");
+    const char *reply = run(p, "%s", HYBRID("VSIM @v $q"));
+    int rows = 0;
+    for (; (reply = strstr(reply + 1, "__key")); rows++) continue;
+    assert_int_equal(rows, 10);
+    EXPECT("FT.HYBRID ix SEARCH elm VSIM @v $q FILTER @n:[7] " ORIGIN,
+           "total_results 0 results warnings execution_time 0");
+    pair_close(p);
+}
+
+TEST(a_hybrid_search_sees_its_transaction_and_needs_permission)
+{
+    struct pair *p = pair_open();
+    add_trees(p);
+    run(p, "MULTI"), run(p, "DEL a"), run(p, "HSET d title oak n 4 v \"\\x00\\x00\\x00\\x00\"");
+    expect_same_after_exec(p, HYBRID("VSIM @v $q KNN 2 K 1 LOAD 1 @n"),
+                           "total_results 2 results n 4 n 2.5");
+    EXPECT("ACL SETUSER u on nopass +@all ~a*", "OK");
+    EXPECT("AUTH u x", "OK");
+    FAILS(HYBRID("VSIM @v $q"), "NOPERM");
+    pair_close(p);
+}
+
+TEST(errors_of_a_hybrid_search_name_the_clause)
+{
+    struct pair *p = pair_open();
+    add_trees(p);
+    FAILS(HYBRID("LIMIT 0 1"), "needs VSIM");
+    FAILS(HYBRID("VSIM @n $q"), "needs a vector field");
+    FAILS(HYBRID("VSIM @v $other"), "No such parameter 'other'");
+    FAILS(HYBRID("VSIM @v abc"), "has 3 bytes");
+    FAILS(HYBRID("VSIM @v $q KNN 1 K 3"), "count after KNN");
+    FAILS(HYBRID("VSIM @v $q KNN 2 K 0"), "K must be positive");
+    FAILS(HYBRID("VSIM @v $q RANGE 2 EPSILON 1"), "needs RADIUS");
+    FAILS(HYBRID("VSIM @v $q FILTER @nope:{x}"), "Unknown field 'nope'");
+    FAILS(HYBRID("VSIM @v $q COMBINE LINEAR 2 ALPHA 1"), "both ALPHA and BETA");
+    FAILS(HYBRID("VSIM @v $q COMBINE RRF 2 ALPHA 1"), "'ALPHA' of RRF");
+    FAILS(HYBRID("YIELD_SCORE_AS s VSIM @v $q YIELD_SCORE_AS s"), "distinct name");
+    FAILS(HYBRID("VSIM @v $q WITHCURSOR"), "'WITHCURSOR'");
+    FAILS(HYBRID("VSIM @v $q INKEYS 1 a"), "'INKEYS'");
+    FAILS("FT.HYBRID ix SEARCH '*=>[KNN 1 @v $q]' VSIM @v $q " ORIGIN, "use VSIM");
+    FAILS("FT.HYBRID none SEARCH oak VSIM @v $q", "no such index");
+    pair_close(p);
+}

@@ -190,18 +190,40 @@ static void put_term(struct builder *b, struct scan_term *t, bool may_be_near)
     }
 }
 
-static void put_query(struct builder *b)
+static void put_clauses(struct builder *b)
 {
     struct scan_query *q = &b->query;
     q->clauses = below(b, SCAN_TERMS + 1), q->terms = 1 + below(b, SCAN_TERMS);
-    q->neighbours = below(b, 4) ? 0 : 1 + below(b, 5);
-    put(b, " %s %s", q->index, q->clauses ? "(" : "*");
+    put(b, " %s", q->clauses ? "(" : "*");
     for (uint32_t c = 0; c < q->clauses; c++) {
         for (uint32_t t = 0; t < q->terms; t++)
             put(b, t ? "\t" : c ? "|(" : "("), put_term(b, &q->term[c][t], !q->neighbours);
         put(b, c + 1 < q->clauses ? ")" : "))");
     }
+}
+
+static void put_query(struct builder *b)
+{
+    struct scan_query *q = &b->query;
+    q->neighbours = below(b, 4) ? 0 : 1 + below(b, 5);
+    put(b, " %s", q->index), put_clauses(b);
     if (q->neighbours) put(b, "=>[KNN\t%u\t@v\t$q\tAS\td]", q->neighbours);
+}
+
+static void put_hybrid(struct builder *b)
+{
+    struct scan_query *q = &b->query;
+    q->kind = SCAN_HYBRID, q->neighbours = 1 + below(b, 5);
+    q->filters_neighbours = below(b, 2), q->is_linear = below(b, 2);
+    put(b, "ft.hybrid %s SEARCH", q->index), put_clauses(b);
+    const struct buf *text = &b->word[b->words - 1];
+    put(b, " YIELD_SCORE_AS text VSIM @v $q KNN 2 K %u", q->neighbours);
+    if (q->filters_neighbours)
+        put(b, " FILTER "), buf_append_bytes(&b->word[b->words - 1], buf_bytes(text));
+    put(b, " YIELD_SCORE_AS vector COMBINE %s 2 WINDOW %u", q->is_linear ? "LINEAR" : "RRF",
+        q->limit);
+    put(b, "%s LIMIT 0 %u", PICK(b, "", " LOAD 4 @__key @__score @n @x"), q->limit);
+    put(b, " PARAMS 2 q "), put_vector(b, q->vector, false);
 }
 
 static void put_search(struct builder *b)
@@ -211,6 +233,7 @@ static void put_search(struct builder *b)
     *q = (struct scan_query){SCAN_SEARCH, any_name(b), .limit = GRAMMAR_KEYS_MAX,
                              .skipped = b->words - 1};
     if (roll < 10) return q->kind = SCAN_INFO, put(b, "ft.info %s", q->index);
+    if (roll >= 85) return put_hybrid(b);
     put(b, roll < 30 ? "ft.aggregate" : "ft.search"), put_query(b);
     if (roll < 20) {
         q->kind = SCAN_AGGREGATE;

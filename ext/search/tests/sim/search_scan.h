@@ -33,6 +33,7 @@ struct scan_query {
         SCAN_AGGREGATE, /* the reply has all keys */
         SCAN_GROUPS,    /* the reply has no keys */
         SCAN_INFO,
+        SCAN_HYBRID, /* see hybrid_check.h */
     } kind;
     const char *index;
     /* A document must match all terms of one clause. Without clauses, every document matches. */
@@ -40,7 +41,8 @@ struct scan_query {
     uint32_t clauses, terms;
     uint32_t neighbours; /* the k of a KNN query; otherwise 0 */
     uint32_t limit;
-    uint32_t skipped; /* the number of a script's arguments before the search */
+    bool filters_neighbours, is_linear; /* for SCAN_HYBRID */
+    uint32_t skipped;                   /* the number of a script's arguments before the search */
     float vector[SCAN_DIMENSIONS];
 };
 

@@ -1,6 +1,7 @@
 #include "ext/search/tests/sim/search_sim.h"
 
 #include "ext/search/tests/sim/documents.h"
+#include "ext/search/tests/sim/hybrid_check.h"
 #include "ext/search/tests/sim/index_rows.h"
 #include "ext/search/tests/sim/search_scan.h"
 #include "sim/workloads/reply.h"
@@ -13,8 +14,14 @@ static void count_search(const struct serial_check *c, const struct scan *scan, 
     count[SEARCH_BY_ALIAS] += scan->matches && strcmp(scan->query->index, "alias") == 0;
     count[SEARCH_MATCHES] += scan->matches;
     count[SEARCH_NEIGHBOURS] += scan->query->neighbours && scan->matches;
+    count[SEARCH_HYBRID] += scan->query->kind == SCAN_HYBRID && scan->matches;
     count[SEARCH_OWN_WRITES] += overlaid;
     count[SEARCH_SCATTERED] += c->unlocked_early;
+}
+
+static const char *check(struct scan *scan, struct bytes reply)
+{
+    return (scan->query->kind == SCAN_HYBRID ? hybrid_check : search_scan_check)(scan, reply);
 }
 
 const char *search_check_step(struct serial_check *c)
@@ -23,19 +30,19 @@ const char *search_check_step(struct serial_check *c)
     struct scan scan = {c->view, query, c->locked_since_ms, .undeleted = c->undeleted};
     struct cmd_args search = {c->step->args.v + query->skipped,
                               c->step->args.count - query->skipped};
-    const char *problem = search_scan_check(&scan, c->expected);
+    const char *problem = check(&scan, c->expected);
     bool overlaid = view_wrote(c->view) && query->kind != SCAN_INFO && !reply_is_error(c->expected);
     if (!problem && overlaid && !sequential_agrees_after_commit(c->model, &search, c->expected))
         problem = "a search would reply differently once its transaction has committed";
     scan.traces = problem && c->s->options.verbose;
-    if (scan.traces) (void)search_scan_check(&scan, c->expected);
+    if (scan.traces) (void)check(&scan, c->expected);
     if (problem) return problem;
     c->expired = scan.expired;
     count_search(c, &scan, overlaid);
     /* If the model cannot know the exact reply, the client's must agree with the scan. */
     bool is_exact = query->kind != SCAN_INFO && !scan.undeleted && !scan.sees_expired;
-    c->accepts_received = !is_exact && c->has_received && !reply_is_error(c->expected) &&
-                          !search_scan_check(&scan, c->received);
+    c->accepts_received =
+        !is_exact && c->has_received && !reply_is_error(c->expected) && !check(&scan, c->received);
     search_counters(c->s)[SEARCH_INEXACT] += c->accepts_received && query->kind != SCAN_INFO;
     return NULL;
 }
@@ -65,6 +72,7 @@ static const char *const counter_names[SEARCH_COUNTERS + 1] = {
     [SEARCH_ROWS_COMPARED] = "search_rows_compared",
     [SEARCH_ALTERED] = "search_altered",
     [SEARCH_BY_ALIAS] = "search_by_alias",
+    [SEARCH_HYBRID] = "search_hybrid",
 };
 
 static const struct sim_extension search_simulation = {

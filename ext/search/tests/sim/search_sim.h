@@ -18,6 +18,7 @@ enum search_counter {
     SEARCH_ROWS_COMPARED,
     SEARCH_ALTERED,
     SEARCH_BY_ALIAS,
+    SEARCH_HYBRID,
     SEARCH_COUNTERS
 };
 uint64_t *search_counters(struct sim *s);
