@@ -75,8 +75,9 @@ struct aggregate_plan {
 };
 
 bool aggregate_parse(struct search *s, struct aggregate_plan *plan);
-/* Parses the steps of FT.HYBRID from argument number `at` on. Its hits have a score, and
- * `score_count` further scores in the place of the distances. Those with a name become columns. */
+/* Parses the steps of FT.HYBRID from argument number `at` on. Its hits have `score_count` scores in
+ * the place of the distances, of which the last is also their `score`. Those with a name become
+ * columns. */
 bool aggregate_parse_hybrid(struct search *s, struct aggregate_plan *plan, uint32_t at,
                             const struct bytes *score_names, uint32_t score_count);
 

@@ -10,7 +10,8 @@
 
 #include <math.h>
 
-#define TREE_HEIGHT_MAX 80
+#define TREE_HEIGHT_MAX   80
+#define SAMPLE_HASH_BYTES 8
 /* COUNT_DISTINCTISH is a HyperLogLog with a standard error of 3.3 %. */
 #define SKETCH_BITS      10
 #define SKETCH_REGISTERS (1 << SKETCH_BITS)
@@ -31,7 +32,13 @@ struct partial {
         struct grouping_entry *values;
         uint8_t *registers;
         struct first *first;
+        struct sample *sample;
     };
+};
+
+struct sample {
+    struct grouping_entry *entries;
+    struct bytes bound; /* unless it is empty, no higher entry can belong to the result */
 };
 
 struct first {
@@ -149,6 +156,50 @@ static void reduce_first(struct grouping *g, const struct reducer *r, struct par
     p->count++;
 }
 
+/* A sample has the rows whose ranks have the lowest hashes, so it is the same on every layout. An
+ * entry of its set is such a hash, and then the encoded cell. */
+static void add_to_sample(struct grouping *g, const struct reducer *r, struct partial *p,
+                          struct bytes entry)
+{
+    struct walk w;
+    if (p->count && p->sample->bound.size && bytes_compare(entry, p->sample->bound) > 0) return;
+    if (!p->count && !(p->sample = cell_arena_alloc(&g->arena, sizeof *p->sample))) return;
+    (void)find_or_add(g, &p->sample->entries, entry, 0);
+    if (++p->count % (r->sample_size + 1)) return;
+    walk_begin(&w, p->sample->entries);
+    struct grouping_entry *e = walk_next(g, &w);
+    for (uint64_t i = 1; e && i < r->sample_size; i++) e = walk_next(g, &w);
+    if (e) p->sample->bound = e->key;
+}
+
+static void reduce_sample(struct grouping *g, const struct reducer *r, struct partial *p,
+                          struct cell c, struct bytes rank)
+{
+    struct view *v = g->arena.view;
+    struct reader items = reader_of(c.bytes);
+    buf_clear(&g->scratch);
+    if (c.type <= CELL_NULL || (c.type == CELL_LIST && !cell_next(&items, &c))) return;
+    if (!view_work(v, 20 + rank.size / 4) || !cell_reserve(v, &g->scratch, SAMPLE_HASH_BYTES))
+        return;
+    buf_u64(&g->scratch, hash64(rank, 0));
+    cell_put(v, &g->scratch, c);
+    if (!v->missed) add_to_sample(g, r, p, buf_bytes(&g->scratch));
+}
+
+/* Appends the first entries of a sample as blobs, or else only their cells. */
+static void put_sample(struct grouping *g, const struct reducer *r, const struct partial *p,
+                       bool has_hashes, struct buf *out)
+{
+    struct walk w;
+    struct grouping_entry *e;
+    walk_begin(&w, p->count ? p->sample->entries : NULL);
+    for (uint64_t i = 0; i < r->sample_size && (e = walk_next(g, &w)); i++)
+        if (has_hashes)
+            cell_put_blob(g->arena.view, out, e->key);
+        else if (cell_reserve(g->arena.view, out, e->key.size))
+            buf_append(out, e->key.data + SAMPLE_HASH_BYTES, e->key.size - SAMPLE_HASH_BYTES);
+}
+
 /* The reducers up to QUANTILE skip values that are not numbers, and the others skip nulls. */
 static void reduce_cell(struct grouping *g, const struct reducer *r, struct partial *p,
                         struct cell c)
@@ -181,6 +232,8 @@ static void reduce(struct grouping *g, const struct reducer *r, struct partial *
         p->count++;
     } else if (r->kind == REDUCE_FIRST_VALUE) {
         reduce_first(g, r, p, row, rank);
+    } else if (r->kind == REDUCE_RANDOM_SAMPLE) {
+        reduce_sample(g, r, p, row[r->column], rank);
     } else if (row[r->column].type != CELL_LIST) {
         reduce_cell(g, r, p, row[r->column]);
     } else {
@@ -260,6 +313,9 @@ static void put_partial(struct grouping *g, const struct reducer *r, const struc
         buf_u8(out, 0);
     } else if (r->kind == REDUCE_COUNT_DISTINCTISH) {
         cell_put_blob(v, out, bytes_of(p->registers, SKETCH_REGISTERS));
+    } else if (r->kind == REDUCE_RANDOM_SAMPLE) {
+        put_sample(g, r, p, true, out);
+        cell_put_blob(v, out, BYTES(""));
     } else {
         buf_varint(out, p->first->order_size);
         cell_put_blob(v, out, bytes_of(p->first->data, p->first->size));
@@ -299,11 +355,24 @@ static void merge_set(struct grouping *g, struct partial *p, struct reader *in)
     }
 }
 
+static void merge_sample(struct grouping *g, const struct reducer *r, struct partial *p,
+                         struct reader *in)
+{
+    for (struct bytes entry; !g->arena.view->missed && (entry = reader_blob(in)).size;) {
+        struct reader cell = reader_of(entry);
+        (void)reader_take(&cell, SAMPLE_HASH_BYTES);
+        in->bad |= cell_get(&cell).type == CELL_LIST || cell.bad || reader_remaining(&cell);
+        if (in->bad) return;
+        add_to_sample(g, r, p, entry);
+    }
+}
+
 static void merge_partial(struct grouping *g, const struct reducer *r, struct partial *p,
                           struct reader *in)
 {
     uint64_t count = reader_bounded(in, UINT32_MAX);
     if (!count || !prepare(g, r, p)) return;
+    if (r->kind == REDUCE_RANDOM_SAMPLE) return merge_sample(g, r, p, in);
     if (r->kind >= REDUCE_SUM && r->kind <= REDUCE_STDDEV) {
         sum_merge(p->sum, in);
         if (r->kind == REDUCE_STDDEV) sum_merge(p->sum + 1, in);
@@ -379,6 +448,16 @@ static struct cell set_result(struct grouping *g, const struct reducer *r, const
     return list;
 }
 
+static struct cell sample_result(struct grouping *g, const struct reducer *r,
+                                 const struct partial *p)
+{
+    struct cell list = {.type = CELL_LIST};
+    buf_clear(&g->scratch);
+    put_sample(g, r, p, false, &g->scratch);
+    cell_arena_copy(&g->arena, buf_bytes(&g->scratch), &list.bytes);
+    return list;
+}
+
 static struct cell result(struct grouping *g, const struct reducer *r, const struct partial *p)
 {
     double count = (double)p->count;
@@ -393,6 +472,7 @@ static struct cell result(struct grouping *g, const struct reducer *r, const str
     case REDUCE_COUNT_DISTINCTISH:
         return cell_of_number(p->count && view_work(g->arena.view, 10000) ? estimate(p->registers)
                                                                           : 0);
+    case REDUCE_RANDOM_SAMPLE: return sample_result(g, r, p);
     case REDUCE_FIRST_VALUE: break;
     default: return set_result(g, r, p);
     }

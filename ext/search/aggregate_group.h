@@ -10,6 +10,7 @@
 
 /* A row whose keys are lists joins a bucket for each combination of their items. */
 #define GROUPING_COMBINATIONS_MAX 10000
+#define GROUPING_SAMPLE_MAX       1000
 
 enum reducer_kind {
     REDUCE_COUNT,
@@ -23,6 +24,7 @@ enum reducer_kind {
     REDUCE_TOLIST,
     REDUCE_COUNT_DISTINCTISH,
     REDUCE_FIRST_VALUE,
+    REDUCE_RANDOM_SAMPLE,
     REDUCER_KINDS,
 };
 
@@ -38,6 +40,7 @@ struct reducer {
     uint32_t column;
     struct aggregate_key order; /* for FIRST_VALUE */
     double quantile;
+    uint64_t sample_size;
 };
 
 /* The caller sets the members up to arena.view, and zeroes the rest. */

@@ -7,12 +7,12 @@
 #define SORT_LIMIT_DEFAULT 10
 #define NO_LIMIT           (UINT64_MAX / 4)
 
-static const char *const reducer_names[REDUCER_KINDS] = {"count",      "sum",
-                                                         "avg",        "stddev",
-                                                         "min",        "max",
-                                                         "quantile",   "count_distinct",
-                                                         "tolist",     "count_distinctish",
-                                                         "first_value"};
+static const char *const reducer_names[REDUCER_KINDS] = {"count",       "sum",
+                                                         "avg",         "stddev",
+                                                         "min",         "max",
+                                                         "quantile",    "count_distinct",
+                                                         "tolist",      "count_distinctish",
+                                                         "first_value", "random_sample"};
 
 struct parser {
     struct search *search;
@@ -21,6 +21,7 @@ struct parser {
     struct row_shape *shape;
     bool collected; /* the plan has reached its boundary */
     bool has_load, loads_all;
+    bool omits_score; /* unless a step uses it */
 };
 
 static bool take(struct parser *p, const char *word)
@@ -164,12 +165,10 @@ static bool open_columns(struct parser *p)
 {
     struct search *s = p->search;
     struct row_shape *shape = &p->plan->documents;
-    bool is_hybrid = p->plan->is_hybrid;
-    if (is_hybrid && !p->has_load && !load_property(p, BYTES("__key"))) return false;
+    if (p->plan->is_hybrid && !p->has_load && !load_property(p, BYTES("__key"))) return false;
     for (uint32_t i = 0; i < s->distance_count; i++)
         if (s->distance_name[i].size && !load_property(p, s->distance_name[i])) return false;
-    if (s->needs_scores && !(is_hybrid && p->has_load) && !load_property(p, BYTES("__score")))
-        return false;
+    if (s->needs_scores && !p->omits_score && !load_property(p, BYTES("__score"))) return false;
     if (p->loads_all && !load_column(p, BYTES("*"), BYTES("*"), COLUMN_ALL)) return false;
     for (uint32_t i = 0; i < shape->count; i++)
         if (!open_column(p, row_column(shape, i))) return false;
@@ -266,6 +265,14 @@ static bool parse_limit(struct parser *p)
            take_number(p, "LIMIT", INT64_MAX, &stage->limit);
 }
 
+static bool take_sample_size(struct reducer *r, const struct cmd_args *list)
+{
+    int64_t size = 0;
+    bool valid = list->count == 2 && bytes_to_i64(list->v[1], &size);
+    r->sample_size = (uint64_t)size;
+    return valid && r->sample_size <= GROUPING_SAMPLE_MAX;
+}
+
 static bool parse_reducer_arguments(struct parser *p, struct reducer *r,
                                     const struct cmd_args *list)
 {
@@ -275,6 +282,7 @@ static bool parse_reducer_arguments(struct parser *p, struct reducer *r,
         count = list->count == 3 ? 3 : 2; /* The third is a resolution, but the result is exact. */
     else if (r->kind == REDUCE_QUANTILE)
         count = UINT32_MAX;
+    if (r->kind == REDUCE_RANDOM_SAMPLE) count = take_sample_size(r, list) ? 2 : UINT32_MAX;
     r->has_order =
         r->kind == REDUCE_FIRST_VALUE && list->count >= 3 && bytes_equal_nocase(list->v[1], "BY");
     if (r->has_order) count = 3 + take_direction(list, 3, &r->order.descending);
@@ -415,7 +423,8 @@ static bool finish_plan(struct parser *p, uint64_t limit)
 bool aggregate_parse(struct search *s, struct aggregate_plan *plan)
 {
     struct parser p = {.search = s, .plan = plan, .at = 3, .shape = &plan->documents};
-    return parse_steps(&p) && search_parse_query(s, s->args.v[2]) && finish_plan(&p, NO_LIMIT);
+    return parse_steps(&p) && search_check_scorer(s, false) &&
+           search_parse_query(s, s->args.v[2]) && finish_plan(&p, NO_LIMIT);
 }
 
 bool aggregate_parse_hybrid(struct search *s, struct aggregate_plan *plan, uint32_t at,
@@ -427,5 +436,6 @@ bool aggregate_parse_hybrid(struct search *s, struct aggregate_plan *plan, uint3
     if (!parse_steps(&p) || !search_parse_query(s, BYTES("*"))) return false;
     for (; s->distance_count < score_count; s->distance_count++)
         s->distance_name[s->distance_count] = score_names[s->distance_count];
+    p.omits_score = p.has_load || score_names[score_count - 1].size;
     return finish_plan(&p, SORT_LIMIT_DEFAULT);
 }

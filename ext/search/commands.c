@@ -79,6 +79,10 @@ static const struct command search_commands[] = {
            "index query [NOCONTENT] [VERBATIM] [WITHSCORES] [RETURN count field [field ...]] "
            "[SUMMARIZE] [HIGHLIGHT] [SORTBY field [ASC | DESC]] [LIMIT offset count] "
            "[PARAMS count name value [name value ...]] [DIALECT dialect]"),
+    SEARCH_SINCE("synod 0.14", "ft.tagvals", 3, CMD_READONLY, ft_tagvals,
+                 "O(G + N) where G is the number of groups and N the number of documents",
+                 "Returns the distinct values of a tag field", "index property",
+                 .cluster_version = SEARCH_CLUSTER_VERSION_HYBRID),
     {"ft-purge", "synod", 3, CMD_INTERNAL | CMD_NOSCRIPT | CMD_WRITE, .fn = ft_purge,
      .group = "cluster", .since = "synod 0.11", .complexity = "O(N)",
      .summary = "Removes dropped search indexes", .syntax = ""},

@@ -40,7 +40,8 @@ static uint64_t vector_option(const struct schema_field *f, const char *name, in
 /* Returns the number of pairs. */
 static size_t put_options(struct reply *out, const struct schema_field *f)
 {
-    static const char *const elements[] = {"FLOAT32", "FLOAT64", "FLOAT16", "BFLOAT16"};
+    static const char *const elements[] = {"FLOAT32",  "FLOAT64", "FLOAT16",
+                                           "BFLOAT16", "INT8",    "UINT8"};
     static const char *const metrics[] = {"L2", "IP", "COSINE"};
     if (f->type == FIELD_TEXT) {
         reply_simple(out, "WEIGHT");

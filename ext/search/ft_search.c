@@ -41,6 +41,7 @@ struct ft_search {
     struct highlight highlight;
 
     uint64_t total;
+    double score_unit; /* at the coordinator: the divisor of all scores */
     size_t loaded_bytes;
     struct buf rows;
     bool is_full; /* the first offset + limit rows are sorted, and no worse one is needed */
@@ -158,6 +159,7 @@ static bool parse(struct search *s, void *state)
     s->page_end = f->limit ? f->offset + f->limit : 0;
     s->has_contents = !f->no_content && f->limit;
     s->needs_scores = f->limit && (f->with_scores || by_score);
+    if (!search_check_scorer(s, by_score)) return false;
     s->scores_only_order = !f->with_scores;
     s->orders_by_key = !f->limit || (by_score && !s->scores_differ);
     s->descending = f->descending;
@@ -374,6 +376,14 @@ static bool merge(struct search *s, void *state, struct bytes answer)
     return !in.bad || search_fail_malformed(s);
 }
 
+static bool sort_merged_rows(struct search *s, struct ft_search *f)
+{
+    if (!sort_rows(s, f)) return false;
+    double best = row_count(f) ? row_at(f, 0)->hit.score : 0;
+    f->score_unit = s->scorer == SCORER_BM25_NORM && best > 0 ? best : 1;
+    return true;
+}
+
 /* Replaces the rows with those of the page, and their contents. */
 static bool reload_page(struct search *s, struct ft_search *f)
 {
@@ -393,14 +403,15 @@ static bool reload_page(struct search *s, struct ft_search *f)
 bool ft_search_rank(struct search *s, void *state, struct search_ranking *out)
 {
     struct ft_search *f = state;
-    if (!sort_rows(s, f) || !view_allocates(s->view, row_count(f) * sizeof *out->hit)) return false;
+    if (!sort_merged_rows(s, f) || !view_allocates(s->view, row_count(f) * sizeof *out->hit))
+        return false;
     out->hit = mem_alloc((row_count(f) + 1) * sizeof *out->hit);
     for (out->count = 0; out->count < row_count(f); out->count++) {
         const struct row *r = row_at(f, out->count);
         if (r->order.size != 1 + sizeof(double)) return search_fail_malformed(s);
         double number = term_number(bytes_of(r->order.data + 1, sizeof(double)));
         out->hit[out->count] =
-            (struct keyed){r->hit.key, s->knn_distance < 0 ? r->hit.score : number};
+            (struct keyed){r->hit.key, s->knn_distance < 0 ? r->hit.score / f->score_unit : number};
     }
     return true;
 }
@@ -431,7 +442,7 @@ static void reply_row(struct search *s, struct ft_search *f, const struct row *r
 {
     if (out->version == 3) reply_map(out, 2u + f->with_scores + f->with_sort_keys + !f->no_content);
     reply_member(out, "id"), reply_bulk(out, r->hit.key);
-    if (f->with_scores) reply_member(out, "score"), reply_double(out, r->hit.score);
+    if (f->with_scores) reply_member(out, "score"), reply_double(out, r->hit.score / f->score_unit);
     if (f->with_sort_keys) reply_member(out, "sortkey"), reply_sort_key(s, f, r, out);
     if (!f->no_content) {
         reply_member(out, "extra_attributes"), reply_map(out, (size_t)count_fields(r->contents));
@@ -444,7 +455,7 @@ static void reply_row(struct search *s, struct ft_search *f, const struct row *r
 static bool reply(struct search *s, void *state, struct reply *out)
 {
     struct ft_search *f = state;
-    if (!sort_rows(s, f)) return false;
+    if (!sort_merged_rows(s, f)) return false;
     if (s->defers_contents && row_count(f) > f->offset && !reload_page(s, f)) return false;
     size_t count = row_count(f) > f->offset ? row_count(f) - f->offset : 0;
     if (!view_work(s->view, count * 5 * ROW_NS)) return false;

@@ -152,6 +152,14 @@ double match_idf(uint64_t documents, uint64_t having)
     return log(1 + (without + 0.5) / ((double)having + 0.5));
 }
 
+static double word_score(const struct matcher *m, double idf, double frequency)
+{
+    if (m->search->scorer == SCORER_DISMAX) return frequency;
+    if (m->search->scorer == SCORER_TFIDF) return idf * frequency / (m->length ? m->length : 1);
+    double length = m->length / m->average_length;
+    return idf * frequency * (K1 + 1) / (frequency + K1 * (1 - B + B * length));
+}
+
 static bool matches_word(struct matcher *m, const struct query_node *n, double *score)
 {
     bool found = false, scored = m->idf && n->index != QUERY_UNSCORED;
@@ -162,8 +170,7 @@ static bool matches_word(struct matcher *m, const struct query_node *n, double *
         found |= count > 0;
     }
     if (!found || !scored || !m->scores) return found;
-    double length = m->length / m->average_length;
-    *score = m->idf[n->index] * weighted * (K1 + 1) / (weighted + K1 * (1 - B + B * length));
+    *score = word_score(m, m->idf[n->index], weighted);
     return true;
 }
 
@@ -295,8 +302,11 @@ static bool matches_all(struct matcher *m, const struct query_node *n, double *s
 static bool matches_any(struct matcher *m, const struct query_node *n, double *score)
 {
     bool found = false, needs_all = m->idf || m->query->vector_count > !!m->query->knn;
-    for (const struct query_node *c = n->child; c && (needs_all || !found); c = c->next)
-        found |= matches(m, c, score);
+    for (const struct query_node *c = n->child; c && (needs_all || !found); c = c->next) {
+        double own = 0;
+        found |= matches(m, c, &own);
+        *score = m->search->scorer == SCORER_DISMAX ? fmax(*score, own) : *score + own;
+    }
     return found;
 }
 

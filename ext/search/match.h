@@ -1,7 +1,7 @@
 /* Evaluates a query on one document's record or postings, and computes its score. Both give the
  * same bits.
  *
- * The score is BM25 (Robertson and Zaragoza, 2009) with k1 = 1.2 and b = 0.75. Only words,
+ * The default score is BM25 (Robertson and Zaragoza, 2009) with k1 = 1.2 and b = 0.75. Only words,
  * prefixes and fuzzy words score. The statistics are those of the whole index, so a score does not
  * depend on the document's group.
  *
@@ -18,7 +18,7 @@ enum match_verdict { MATCH_NO, MATCH_YES, MATCH_UNKNOWN };
 
 /* The caller sets the fields up to `knows_ranges`, and zeroes the others. */
 struct matcher {
-    struct search *search; /* for its TIMEOUT */
+    struct search *search; /* for its TIMEOUT and SCORER */
     struct view *view;
     const struct schema *schema;
     struct query *query;

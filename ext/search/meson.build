@@ -7,7 +7,7 @@ search_lib = static_library('synod_search',
   'expression_functions.c', 'ft_info.c', 'ft_search.c', 'fuzzy.c', 'highlight.c', 'hybrid.c', 'index_state.c',
   'manage.c', 'match.c', 'page.c', 'postings.c', 'query.c', 'query_field.c', 'record.c', 'record_build.c', 'rows.c',
   'rows_write.c', 'schema.c', 'search.c', 'search_group.c', 'search_load.c', 'search_options.c', 'search_visit.c',
-  'term.c', 'text.c', 'vector.c', 'vector_bits.c', 'vector_code.c',
+  'tag_values.c', 'term.c', 'text.c', 'vector.c', 'vector_bits.c', 'vector_code.c',
   include_directories: root_inc, dependencies: [redis_dep, search_libraries])
 search_node_lib = static_library('synod_search_node',
   'node/backfill.c', 'node/code_cache.c', 'node/config.c', 'node/cursors.c', 'node/derive.c',

@@ -22,7 +22,8 @@ static const struct bytes default_stop_words[] = {
 /* In the order of their enums. */
 static const char *const type_names[] = {"TAG", "NUMERIC", "TEXT", "GEO", "VECTOR", NULL};
 static const char *const metric_names[] = {"L2", "IP", "COSINE", NULL};
-static const char *const element_names[] = {"FLOAT32", "FLOAT64", "FLOAT16", "BFLOAT16", NULL};
+static const char *const element_names[] = {"FLOAT32", "FLOAT64", "FLOAT16", "BFLOAT16",
+                                            "INT8",    "UINT8",   NULL};
 
 /* A schema with the memory that it points to. */
 struct owned_schema {
@@ -139,7 +140,7 @@ static void parse_vector(struct parser *p, struct schema_field *f)
         struct bytes option = take_after(p, f->name);
         if (bytes_equal_nocase(option, "TYPE")) {
             spec->element = take_choice(p, option, element_names, "unsupported vector type",
-                                        "; use FLOAT32, FLOAT64, FLOAT16 or BFLOAT16");
+                                        "; use FLOAT32, FLOAT64, FLOAT16, BFLOAT16, INT8 or UINT8");
             has_element = true;
         } else if (bytes_equal_nocase(option, "DISTANCE_METRIC")) {
             spec->metric = take_choice(p, option, metric_names, "unsupported distance metric",

@@ -17,7 +17,15 @@
 
 enum field_type { FIELD_TAG, FIELD_NUMERIC, FIELD_TEXT, FIELD_GEO, FIELD_VECTOR };
 enum vector_metric { VECTOR_L2, VECTOR_IP, VECTOR_COSINE };
-enum vector_element { VECTOR_FLOAT32, VECTOR_FLOAT64, VECTOR_FLOAT16, VECTOR_BFLOAT16 };
+enum vector_element {
+    VECTOR_FLOAT32,
+    VECTOR_FLOAT64,
+    VECTOR_FLOAT16,
+    VECTOR_BFLOAT16,
+    VECTOR_INT8,
+    VECTOR_UINT8
+};
+#define SCHEMA_CLUSTER_VERSION_INTEGERS 27 /* adds the last two */
 
 struct vector_spec {
     uint32_t dimensions;

@@ -25,8 +25,23 @@
 #define SEARCH_TIMEOUT_MS_MAX   5000            /* also the default; half of a command's deadline */
 
 /* The numbers are sent between nodes. */
-enum search_command { SEARCH_FT_SEARCH, SEARCH_FT_AGGREGATE, SEARCH_FT_HYBRID, SEARCH_COMMANDS };
-#define SEARCH_CLUSTER_VERSION_HYBRID 27
+enum search_command {
+    SEARCH_FT_SEARCH,
+    SEARCH_FT_AGGREGATE,
+    SEARCH_FT_HYBRID,
+    SEARCH_FT_TAGVALS,
+    SEARCH_COMMANDS
+};
+#define SEARCH_CLUSTER_VERSION_HYBRID 27 /* also adds FT.TAGVALS */
+
+enum search_scorer {
+    SCORER_BM25,
+    SCORER_BM25_TANH,
+    SCORER_BM25_NORM, /* the command divides the scores by the best */
+    SCORER_TFIDF,
+    SCORER_DISMAX,
+    SCORER_DOCSCORE,
+};
 
 /* One run of a command, at its coordinator or in a group. */
 struct search {
@@ -34,9 +49,11 @@ struct search {
     struct cmd_args args;
     const struct schema *schema;
     uint8_t dialect;
+    enum search_scorer scorer;
     uint64_t limit_max; /* SEARCH_LIMIT_MAX or SEARCH_LIMIT_LIFTED_MAX */
     bool needs_scores;  /* `parse` sets it if `visit` uses search_hit.score */
     bool needs_records; /* `parse` sets it if `visit` uses search_hit.record */
+    int terms_field;    /* `parse` sets it if `visit` uses the terms of this field; otherwise -1 */
     bool is_valkey;     /* the client expects the replies and the dialect of valkey-search */
     /* After search_parse_query: the names under which the query yields its distances. */
     uint32_t distance_count;
@@ -104,7 +121,8 @@ struct search_ops {
     bool (*combine)(struct search *s, void *state, const struct search_ranking *rankings,
                     struct buf *keys, struct buf *statistics);
 };
-extern const struct search_ops search_ops_search, search_ops_aggregate, search_ops_hybrid;
+extern const struct search_ops search_ops_search, search_ops_aggregate, search_ops_hybrid,
+    search_ops_tag_values;
 /* Lists the page of a state of search_ops_search that has merged all answers. The caller frees
  * out->hit with mem_free. The keys are borrowed from the answers. */
 bool ft_search_rank(struct search *s, void *state, struct search_ranking *out);
@@ -113,7 +131,7 @@ bool ft_search_rank(struct search *s, void *state, struct search_ranking *out);
 void search_run(struct view *v, const struct cmd_args *a, struct reply *out,
                 enum search_command command);
 cmd_fn ft_search; /* FT.SEARCH */
-cmd_fn ft_aggregate, ft_hybrid;
+cmd_fn ft_aggregate, ft_hybrid, ft_tagvals;
 /* Write the parts of a reply of FT.AGGREGATE that precede and follow its rows. */
 void aggregate_reply_head(struct reply *out, size_t rows, uint64_t total);
 void aggregate_reply_tail(struct reply *out, uint64_t total);
@@ -148,6 +166,8 @@ bool search_fail_malformed(struct search *s);
  * does not know itself. */
 bool search_parse_option(struct search *s, uint32_t *at);
 bool search_parse_query(struct search *s, struct bytes text);
+/* Fails if the scores must be divided by the best, but the command does not find that. */
+bool search_check_scorer(struct search *s, bool knows_best);
 /* Parses an integer from 0 to `max` for the option `name`, and advances *at. */
 bool search_parse_count(struct search *s, uint32_t *at, const char *name, uint64_t max,
                         uint64_t *count);

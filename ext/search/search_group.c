@@ -109,6 +109,7 @@ static bool open_group(struct group_search *g, struct bytes request, bool overla
         return false;
     for (const struct query_node *n = g->run.query.allocated; n; n = n->allocated_before)
         g->needs_terms[n->field] |= n->kind == QUERY_TERMS;
+    if (q->args.size && s->terms_field >= 0) g->needs_terms[s->terms_field] = true;
     if (overlay) return doc_set_read(g->view, &g->unindexed, q->changed);
     bool opened = doc_set_read(g->view, &changed, q->changed) && open_documents(g, &changed);
     doc_set_deinit(g->view, &changed);

@@ -1,6 +1,7 @@
 /* The options that FT.SEARCH and FT.AGGREGATE share, and the lifetime of a run. */
 #include "ext/search/search_run.h"
 
+#include "base/array.h"
 #include "base/mem.h"
 
 #include <stdarg.h>
@@ -14,6 +15,7 @@ static const struct search_ops *const commands[SEARCH_COMMANDS] = {
     [SEARCH_FT_SEARCH] = &search_ops_search,
     [SEARCH_FT_AGGREGATE] = &search_ops_aggregate,
     [SEARCH_FT_HYBRID] = &search_ops_hybrid,
+    [SEARCH_FT_TAGVALS] = &search_ops_tag_values,
 };
 
 bool search_fail_with(struct search *s, enum failure why, const char *format, ...)
@@ -51,6 +53,13 @@ bool search_fail_unknown(struct search *s, uint32_t at)
 {
     return search_fail(s, "ERR the argument '%.*s' at position %u is unknown or not supported",
                        SEARCH_SHOWN(s->args.v[at]), at);
+}
+
+bool search_check_scorer(struct search *s, bool knows_best)
+{
+    return s->scorer != SCORER_BM25_NORM || !s->needs_scores || knows_best ||
+           search_fail(s, "ERR SCORER BM25STD.NORM needs FT.SEARCH in the order of the scores, or "
+                          "FT.HYBRID; use BM25STD.TANH");
 }
 
 bool search_parse_count(struct search *s, uint32_t *at, const char *name, uint64_t max,
@@ -100,13 +109,22 @@ static bool parse_dialect(struct search *s, uint32_t *at)
 
 static bool parse_scorer(struct search *s, uint32_t *at)
 {
+    static const struct {
+        const char *name;
+        enum search_scorer scorer;
+    } scorers[] = {{"BM25STD", SCORER_BM25},
+                   {"BM25", SCORER_BM25},
+                   {"BM25STD.TANH", SCORER_BM25_TANH},
+                   {"BM25STD.NORM", SCORER_BM25_NORM},
+                   {"TFIDF", SCORER_TFIDF},
+                   {"TFIDF.DOCNORM", SCORER_TFIDF},
+                   {"DISMAX", SCORER_DISMAX},
+                   {"DOCSCORE", SCORER_DOCSCORE}};
     struct cmd_args name = {0};
     if (!take(s, at, "SCORER", 1, &name)) return false;
-    struct search_run *r = search_run_of(s);
-    r->document_scores = bytes_equal_nocase(name.v[0], "docscore");
-    r->tfidf_scores = bytes_equal_nocase(name.v[0], "tfidf");
-    if (r->document_scores || r->tfidf_scores || bytes_equal_nocase(name.v[0], "bm25std"))
-        return true;
+    for (size_t i = 0; i < COUNT_OF(scorers); i++)
+        if (bytes_equal_nocase(name.v[0], scorers[i].name))
+            return s->scorer = scorers[i].scorer, true;
     return search_fail(s, "ERR SCORER %.*s is not supported; use BM25STD", SEARCH_SHOWN(name.v[0]));
 }
 
@@ -178,7 +196,8 @@ bool search_parse_query(struct search *s, struct bytes text)
     for (uint32_t i = 0; i < q->vector_count; i++)
         s->distance_name[i] = buf_bytes(&q->vector[i].name);
     s->knn_distance = q->knn ? (int)(q->knn - q->vector) : -1;
-    s->scores_differ = r->document_scores ? s->schema->score_source.size > 0 : q->word_count > 0;
+    s->scores_differ =
+        s->scorer == SCORER_DOCSCORE ? s->schema->score_source.size > 0 : q->word_count > 0;
     return true;
 }
 
@@ -187,17 +206,13 @@ bool search_run_parse(struct search_run *r)
     struct search *s = &r->search;
     r->ops = r->request.command < SEARCH_COMMANDS ? commands[r->request.command] : NULL;
     if (!r->ops || s->args.count < 3) return search_fail_malformed(s);
-    s->sort_field = -1;
+    s->sort_field = s->terms_field = -1;
     s->limit_max = SEARCH_LIMIT_MAX;
     r->work_before = s->view->work;
     s->defers_contents = r->request.flags & SEARCH_DEFERS_CONTENTS;
     r->options.slop = QUERY_ANY_SLOP;
     r->state = mem_zalloc(r->ops->state_size);
-    if (!view_work(s->view, (uint64_t)s->args.count * 100) || !r->ops->parse(s, r->state))
-        return false;
-    /* redis-py names this scorer in every FT.AGGREGATE, even if no score is used. */
-    return !r->tfidf_scores || !search_run_counts_words(r) ||
-           search_fail(s, "ERR SCORER TFIDF is not supported; use BM25STD");
+    return view_work(s->view, (uint64_t)s->args.count * 100) && r->ops->parse(s, r->state);
 }
 
 void search_run_deinit(struct search_run *r)

@@ -50,8 +50,6 @@ struct search_run {
     struct query_options options;
     struct query query;
     struct cmd_args in_keys; /* INKEYS */
-    bool document_scores;    /* SCORER DOCSCORE */
-    bool tfidf_scores;       /* SCORER TFIDF */
     uint64_t timeout_ms;
     uint64_t work_before; /* the view's work when the run began */
 
@@ -72,7 +70,7 @@ void search_run_deinit(struct search_run *r);
 /* Returns true if the scores need the statistics of the index. */
 static inline bool search_run_counts_words(const struct search_run *r)
 {
-    return r->search.needs_scores && r->query.word_count && !r->document_scores;
+    return r->search.needs_scores && r->query.word_count && r->search.scorer != SCORER_DOCSCORE;
 }
 
 /* Computes the answer of the transaction's own writes at its coordinator, as if the keys in the

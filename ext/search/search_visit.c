@@ -12,6 +12,7 @@
 #define SCANNED_PER_LOOKUP 8
 /* A numeric field is walked in order if at least one in this many of the documents is a hit. */
 #define WALKED_PER_HIT 64
+#define TANH_DIVISOR   4    /* RediSearch's default */
 #define LISTED_MIN     512  /* matches that are always worth a list */
 #define LISTED_BYTES   1024 /* the working memory that must be free for each of them */
 /* A lower limit on its work means that a view can be offloaded. */
@@ -73,10 +74,13 @@ static bool is_visible(struct group_search *g, struct bytes key, struct bytes *r
 static struct search_hit hit_of(const struct group_search *g, struct bytes key, struct bytes record,
                                 double score)
 {
+    enum search_scorer scorer = g->run.search.scorer;
     double own = record.size                    ? record_score(record, g->schema)
                  : g->schema->score_source.size ? 1
                                                 : g->schema->score;
-    struct search_hit hit = {key, record, own > 0 ? own * (g->run.document_scores ? 1 : score) : 0};
+    struct search_hit hit = {key, record,
+                             own > 0 ? own * (scorer == SCORER_DOCSCORE ? 1 : score) : 0};
+    if (scorer == SCORER_BM25_TANH) hit.score = tanh(hit.score / TANH_DIVISOR);
     for (int i = 0; i < SEARCH_DISTANCES_MAX; i++) hit.distance[i] = NAN;
     return hit;
 }

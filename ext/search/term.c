@@ -71,6 +71,15 @@ void term_of_number(double number, struct term *out)
     term_of_u64(number_rank(number), out);
 }
 
+bool term_unescape(struct bytes term, struct buf *out)
+{
+    struct bytes text = term_text(term);
+    buf_clear(out);
+    for (size_t i = 0; i < text.size; i++)
+        buf_u8(out, text.data[i] == 1 && i + 1 < text.size ? text.data[++i] - 1 : text.data[i]);
+    return term.size <= TERM_TEXT_MAX;
+}
+
 double term_number(struct bytes term)
 {
     uint64_t rank = be64_get(term.data), bits = rank & SIGN_BIT ? rank ^ SIGN_BIT : ~rank;

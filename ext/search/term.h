@@ -41,6 +41,8 @@ void term_of_point(struct geohash_point p, struct term *out);
 struct bytes term_text(struct bytes term);
 double term_number(struct bytes term);
 struct geohash_point term_point(struct bytes term);
+/* Replaces the contents of `out` with the text of a term. Returns false if that was cut. */
+bool term_unescape(struct bytes term, struct buf *out);
 
 /* Parses a decimal number or an infinity. Returns false for anything else, such as NaN. */
 bool term_parse_number(struct bytes text, double *out);

@@ -62,6 +62,8 @@ static double half_value(uint16_t half)
 static double element_value(uint8_t element, const uint8_t *at)
 {
     if (element == VECTOR_FLOAT32) return float_of_bits(le32_get(at));
+    if (element == VECTOR_INT8) return (int8_t)*at;
+    if (element == VECTOR_UINT8) return *at;
     uint16_t half = (uint16_t)(at[0] | at[1] << 8);
     if (element == VECTOR_BFLOAT16) return float_of_bits((uint32_t)half << 16);
     if (element == VECTOR_FLOAT16) return half_value(half);
@@ -80,8 +82,10 @@ static bool narrow(double value, float *out)
 
 size_t vector_blob_bytes(const struct vector_spec *spec)
 {
-    size_t width = spec->element == VECTOR_FLOAT32 ? 4 : spec->element == VECTOR_FLOAT64 ? 8 : 2;
-    return width * spec->dimensions;
+    static const size_t width[] = {
+        [VECTOR_FLOAT32] = 4,  [VECTOR_FLOAT64] = 8, [VECTOR_FLOAT16] = 2,
+        [VECTOR_BFLOAT16] = 2, [VECTOR_INT8] = 1,    [VECTOR_UINT8] = 1};
+    return width[spec->element] * spec->dimensions;
 }
 
 bool vector_from_blob(const struct vector_spec *spec, struct bytes blob, float *out)

@@ -245,7 +245,8 @@ TEST(errors_name_their_cause)
     static const char *const cases[][2] = {
         {"WITHCURSOR COUNT many", "WITHCURSOR"},
         {"APPLY timefmt(1) AS t", "timefmt"},
-        {"GROUPBY 0 REDUCE RANDOM_SAMPLE 2 @n 1", "RANDOM_SAMPLE"},
+        {"GROUPBY 0 REDUCE HLL 1 @n", "HLL"},
+        {"GROUPBY 0 REDUCE RANDOM_SAMPLE 2 @n 1001", "random_sample"},
         {"SORTBY 1 @absent", "absent"},
         {"GROUPBY 1 @kind FILTER @n", "`n`"},
         {"APPLY @n+1 AS m", "no value for @n"},
@@ -334,6 +335,7 @@ TEST(results_do_not_depend_on_the_layout)
         "LOAD 1 i SORTBY 2 @kind DESC LIMIT 20 30", "LOAD * LIMIT 5 5",
         "GROUPBY 1 @kind REDUCE SUM 1 @x REDUCE STDDEV 1 @x REDUCE MIN 1 @x REDUCE TOLIST 1 @i "
         "REDUCE FIRST_VALUE 1 @i REDUCE QUANTILE 2 @x 0.3 REDUCE COUNT_DISTINCTISH 1 @x",
+        "GROUPBY 1 @kind REDUCE RANDOM_SAMPLE 2 @i 3 REDUCE RANDOM_SAMPLE 2 @x 0",
         "APPLY @i%7 AS r GROUPBY 2 @r @kind REDUCE COUNT 0 AS c SORTBY 1 @c MAX 9"};
     struct fixture f;
     begin_random(&f, 200);
@@ -344,6 +346,19 @@ TEST(results_do_not_depend_on_the_layout)
         for (f.groups = 1; f.groups <= 16; f.groups += 3) EXPECT(&f, plans[i], expected);
         free(expected);
     }
+    end(&f);
+}
+
+TEST(a_sample_is_spread_over_the_rows_and_needs_little_memory)
+{
+    struct fixture f;
+    begin_random(&f, 3000);
+    f.limits.memory = 256 << 10;
+    EXPECT(&f,
+           "GROUPBY 0 REDUCE RANDOM_SAMPLE 2 @i 100 AS s GROUPBY 0 REDUCE COUNT_DISTINCT 1 @s AS n "
+           "REDUCE AVG 1 @s AS mean APPLY abs(@mean-1500)<300 AS mean",
+           "[1, ['n', '100', 'mean', '1']]");
+    EXPECT(&f, "FILTER @i==7 GROUPBY 0 REDUCE RANDOM_SAMPLE 2 @i 5 AS s", "[1, ['s', ['7']]]");
     end(&f);
 }
 

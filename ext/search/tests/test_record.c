@@ -120,7 +120,7 @@ TEST(a_schema_error_names_its_cause)
         {"ix SCHEMA a GEOSHAPE", "unsupported field type 'GEOSHAPE'"},
         {"ix SCHEMA a TEXT PHONETIC dm:en", "unsupported option 'PHONETIC'"},
         {"ix SCHEMA a TAG b AS a TEXT", "Duplicate field in schema: 'a'"},
-        {"ix SCHEMA a VECTOR FLAT 2 TYPE INT8", "unsupported vector type 'INT8'"},
+        {"ix SCHEMA a VECTOR FLAT 2 TYPE INT4", "unsupported vector type 'INT4'"},
         {"ix SCHEMA a VECTOR FLAT 2 DIM 32769", "the limit is 32768 dimensions"},
         {"ix SCHEMA a VECTOR FLAT 4 DIM 2 TYPE FLOAT32", "needs TYPE, DISTANCE_METRIC"},
         {"ix ON JSON SCHEMA $.a TAG $[ TAG", "invalid path '$['"},

@@ -288,9 +288,10 @@ TEST(errors_name_the_unsupported_syntax_or_the_limit)
     FAILS("FT.SEARCH ix @t:{*7}", "128 bytes or more");
     FAILS("FT.SEARCH ix -@t:{*7}", "128 bytes or more");
     FINDS(2, "@t:{*cat} -@n:[3 3] -(-@n:[0 9])", "1 a"); /* a scan, in which `long` cannot match */
-    EXPECT("FT.SEARCH ix oak NOCONTENT SORTBY n SCORER TFIDF", "2 a b");
+    FAILS("FT.SEARCH ix oak WITHSCORES SORTBY n SCORER BM25STD.NORM", "order of the scores");
+    FAILS("FT.AGGREGATE ix oak ADDSCORES SCORER BM25STD.NORM", "order of the scores");
     FAILS("FT.SEARCH ix oak WITHPAYLOADS", "'WITHPAYLOADS'");
-    FAILS("FT.SEARCH ix oak SCORER TFIDF", "SCORER TFIDF is not supported");
+    FAILS("FT.SEARCH ix oak SCORER HAMMING", "SCORER HAMMING is not supported");
     FAILS("FT.SEARCH ix @t:{a-b}", "put a backslash");
     FAILS("FT.SEARCH ix '*=>[KNN 1 @v $q]' PARAMS 2 q abcd", "needs DIALECT 2");
     FAILS("FT.SEARCH ix '*=>[KNN 1 @v $q]' PARAMS 2 q abc DIALECT 2", "has 3 bytes");
@@ -338,6 +339,59 @@ TEST(scores_equal_bm25_computed_by_hand)
     expect_scores(run(p, "FT.SEARCH ix 'red ~pine=>{$weight: 0.5}' NOCONTENT WITHSCORES DIALECT 2"),
                   "ca", (double[]){0.5376842 + 0.7382031, 0.6194518});
     EXPECT("FT.SEARCH ix @t:{x} NOCONTENT WITHSCORES", "2 a 0 c 0");
+    pair_close(p);
+}
+
+/* The documents a and b have 5 words each. */
+TEST(the_other_scorers_follow_their_formulas)
+{
+    struct pair *p = pair_open();
+    const char *search = "FT.SEARCH ix %s NOCONTENT WITHSCORES SCORER %s";
+    add_trees(p);
+    expect_scores(run(p, search, "oak", "BM25"), "ba", (double[]){0.7747610, 0.6194518});
+    expect_scores(run(p, search, "oak", "BM25STD.TANH"), "ba",
+                  (double[]){tanh(0.7747610 / 4), tanh(0.6194518 / 4)});
+    expect_scores(run(p, search, "oak", "BM25STD.NORM"), "ba",
+                  (double[]){1, 0.6194518 / 0.7747610});
+    expect_scores(run(p, search, "oak LIMIT 1 1", "BM25STD.NORM"), "a",
+                  (double[]){0.6194518 / 0.7747610});
+    expect_scores(run(p, search, "oak", "TFIDF"), "ba",
+                  (double[]){0.470004 * 4 / 5, 0.470004 * 2 / 5});
+    EXPECT("FT.SEARCH ix oak|red|tall NOCONTENT WITHSCORES SCORER DISMAX", "3 b 4 a 2 c 1");
+    EXPECT("FT.SEARCH ix 'oak red' NOCONTENT WITHSCORES SCORER DISMAX", "1 a 4");
+    pair_close(p);
+}
+
+TEST(vectors_of_integers_have_one_byte_for_each_dimension)
+{
+    struct pair *p = pair_open();
+    EXPECT("FT.CREATE ix SCHEMA v AS s VECTOR FLAT 6 TYPE INT8 DIM 2 DISTANCE_METRIC L2 "
+           "v AS u VECTOR HNSW 6 TYPE UINT8 DIM 2 DISTANCE_METRIC L2",
+           "OK");
+    EXPECT("HSET a v \"\\xff\\x02\"", "1");
+    EXPECT("FT.SEARCH ix '*=>[KNN 1 @s $q AS d]' RETURN 1 d PARAMS 2 q \"\\x01\\x00\" DIALECT 2",
+           "1 a d 8");
+    EXPECT("FT.SEARCH ix '*=>[KNN 1 @u $q AS d]' RETURN 1 d PARAMS 2 q \"\\x01\\x00\" DIALECT 2",
+           "1 a d 64520");
+    pair_close(p);
+}
+
+TEST(tagvals_lists_each_tag_of_the_live_documents_once)
+{
+    struct pair *p = pair_open();
+    struct buf many = buf_copy(BYTES("HSET many t 0"));
+    add_trees(p);
+    run(p, "HSET gone t old"), run(p, "PEXPIRE gone 1"), pass_time(p, 3);
+    run(p, "HSET odd t \"\\x01Z\"");
+    EXPECT("FT.TAGVALS ix t", "x y \1z big cat big-cat");
+    FAILS("FT.TAGVALS ix n", "Not a tag field");
+    FAILS("FT.TAGVALS ix nope", "No such field");
+    for (int i = 1; i < 3000; i++) buf_printf(&many, ",%d", i); /* a record with detached terms */
+    send_line(p, buf_bytes(&many)), pass_time(p, 300);
+    assert_non_null(strstr(run(p, "FT.TAGVALS ix t"), " 2998 2999 "));
+    run(p, "HSET long t %0128d", 7);
+    FAILS("FT.TAGVALS ix t", "128 bytes or more");
+    buf_deinit(&many);
     pair_close(p);
 }
 
@@ -591,7 +645,13 @@ static void put_random_clause(struct buf *out, struct prng *r, int depth)
  * are missing. */
 TEST(pages_from_the_postings_equal_those_from_the_records, CI)
 {
-    static const char *const orders[] = {"WITHSCORES", "", "SORTBY n", "SORTBY n DESC",
+    static const char *const orders[] = {"WITHSCORES",
+                                         "",
+                                         "WITHSCORES SCORER TFIDF",
+                                         "SCORER DISMAX",
+                                         "WITHSCORES SCORER BM25STD.TANH",
+                                         "SORTBY n",
+                                         "SORTBY n DESC",
                                          "SORTBY title"};
     struct pair *p = pair_open();
     struct prng random = {0};
@@ -609,7 +669,7 @@ TEST(pages_from_the_postings_equal_those_from_the_records, CI)
         buf_clear(&p->line);
         buf_printf(&p->line, "FT.SEARCH ix '");
         round % 10 ? put_random_clause(&p->line, &random, round % 3) : buf_printf(&p->line, "*");
-        buf_printf(&p->line, "' NOCONTENT %s LIMIT %d 5 DIALECT 2", orders[prng_below(&random, 5)],
+        buf_printf(&p->line, "' NOCONTENT %s LIMIT %d 5 DIALECT 2", orders[prng_below(&random, 8)],
                    round % 4);
         char *reply = mem_strdup(send_line(p, buf_bytes(&p->line)));
         buf_printf(&p->line, " INKEYS 1200");
@@ -718,6 +778,16 @@ TEST(a_hybrid_search_combines_ranks_or_scores)
     RANKS("VSIM @v \"\\x00\\x00\\x00\\x41\" FILTER 3 @t:{x} POLICY ADHOC "
           "COMBINE LINEAR 4 ALPHA 0 BETA 1 NOSORT LIMIT 0 1",
           3, "__key c __score 1 ");
+    pair_close(p);
+}
+
+TEST(the_name_of_the_combined_score_replaces_its_default)
+{
+    struct pair *p = pair_open();
+    add_trees(p);
+    RANKS(
+        "SCORER BM25STD.NORM VSIM @v $q COMBINE LINEAR 6 ALPHA 1 BETA 0 YIELD_SCORE_AS s LIMIT 0 1",
+        3, "__key b s 1 ");
     pair_close(p);
 }
 
