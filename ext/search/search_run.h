@@ -32,7 +32,8 @@ struct search_request {
     struct bytes definition;
     struct bytes args;    /* as blobs; empty for a SCATTER_COUNTS that counts no words */
     struct bytes changed; /* the keys that the transaction has written, as blobs */
-    /* The mean length of a document and the idf of each scored word, as doubles; or empty. */
+    /* The mean length of a document and the idf of each scored word, as doubles; or empty.
+     * FT.HYBRID has the scores of the reloaded keys here. */
     struct bytes statistics;
     struct bytes reloaded;
 };
@@ -49,8 +50,6 @@ struct search_run {
     struct query_options options;
     struct query query;
     struct cmd_args in_keys; /* INKEYS */
-    bool document_scores;    /* SCORER DOCSCORE */
-    bool tfidf_scores;       /* SCORER TFIDF */
     uint64_t timeout_ms;
     uint64_t work_before; /* the view's work when the run began */
 
@@ -71,7 +70,7 @@ void search_run_deinit(struct search_run *r);
 /* Returns true if the scores need the statistics of the index. */
 static inline bool search_run_counts_words(const struct search_run *r)
 {
-    return r->search.needs_scores && r->query.word_count && !r->document_scores;
+    return r->search.needs_scores && r->query.word_count && r->search.scorer != SCORER_DOCSCORE;
 }
 
 /* Computes the answer of the transaction's own writes at its coordinator, as if the keys in the
