@@ -55,6 +55,29 @@ TEST(a_scan_page_continues_across_groups_until_it_has_examined_count_keys)
     cluster_deinit(&c);
 }
 
+/* A short string counts 27 bytes beside its name and value. Key b is in the first group. */
+TEST(scan_selects_and_reports_sizes_also_in_a_transaction_and_only_of_readable_keys)
+{
+#define SIZED_A "*4\r\n$1\r\na\r\n$6\r\nstring\r\n:128\r\n:15495\r\n"
+#define SIZED_B "*4\r\n$1\r\nb\r\n$6\r\nstring\r\n:29\r\n:3300\r\n"
+#define LAST    "*2\r\n$1\r\n0\r\n"
+    struct cluster c;
+    cluster_init(&c, 3, 2, 3);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "SETRANGE a 99 x\r\nSET b 1", ":100\r\n+OK\r\n");
+    client_check(k, "MEMORY USAGE a", ":128\r\n");
+    client_check(k, "SCAN 0 WITHSIZES", LAST "*2\r\n" SIZED_B SIZED_A);
+    client_check(k, "SCAN 0 MINSIZE 128", LAST "*1\r\n$1\r\na\r\n");
+    client_check(k, "SCAN 0 MINSIZE 129", LAST "*0\r\n");
+    client_check(k, "MULTI\r\nSCAN 0 WITHSIZES MINSIZE 30\r\nEXEC",
+                 "+OK\r\n+QUEUED\r\n*1\r\n" LAST "*1\r\n" SIZED_A);
+    client_check(k, "SCAN 0 MINSIZE -1", "-ERR MINSIZE must be a number of bytes\r\n");
+    client_check(k, "SADD s m\r\nSSCAN s 0 WITHSIZES", ":1\r\n-ERR syntax error\r\n");
+    client_check(k, "ACL SETUSER ann on nopass ~b +scan", "+OK\r\n");
+    client_check(k, "AUTH ann x\r\nSCAN 0 WITHSIZES", "+OK\r\n" LAST "*1\r\n" SIZED_B);
+    cluster_deinit(&c);
+}
+
 /* Creates the keys 0 to count - 1, each padded to `size` bytes. */
 static void create_keys(struct client *k, int count, int size)
 {

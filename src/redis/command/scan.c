@@ -63,6 +63,14 @@ bool scan_options_parse(struct scan_options *s, const struct cmd_args *a, uint32
         } else if (more && !of && bytes_equal_nocase(a->v[i], "type")) {
             s->type = value_type_named(a->v[++i]); /* as in Redis, an unknown type matches no key */
             s->has_type = true;
+        } else if (more && !of && bytes_equal_nocase(a->v[i], "minsize")) {
+            if (!bytes_to_i64(a->v[++i], &count) || count < 0) {
+                reply_error(out, "ERR MINSIZE must be a number of bytes");
+                return false;
+            }
+            s->bytes_min = (uint64_t)count;
+        } else if (!of && bytes_equal_nocase(a->v[i], "withsizes")) {
+            s->with_sizes = true;
         } else if (bytes_equal_nocase(a->v[i], "novalues")) {
             if (of != OBJECT_HASH) {
                 reply_error(out, "ERR NOVALUES option can only be used in HSCAN");
@@ -77,6 +85,16 @@ bool scan_options_parse(struct scan_options *s, const struct cmd_args *a, uint32
         }
     }
     return true;
+}
+
+void scan_reply_key(struct reply *out, const struct scan_options *s, const struct object *o)
+{
+    if (!s->with_sizes) return reply_bulk(out, o->key);
+    reply_array(out, 4);
+    reply_bulk(out, o->key);
+    reply_bulk_str(out, value_type_of(o->type)->name);
+    reply_i64(out, (int64_t)o->live_bytes);
+    reply_i64(out, o->slot);
 }
 
 void scan_reply(struct reply *out, uint64_t cursor, size_t count, struct buf *items)
@@ -269,9 +287,9 @@ static bool scan_one(void *ctx, uint64_t cursor, const struct object *o)
     }
     s->visited++;
     s->cursor = cursor;
-    bool wanted = is_listed(s->view, o) && (!s->options->has_type || o->type == s->options->type);
+    bool wanted = is_listed(s->view, o) && scan_selects(s->options, o);
     if (wanted && scan_matches(s->view, s->options, o->key)) {
-        reply_bulk(&s->items, o->key);
+        scan_reply_key(&s->items, s->options, o);
         s->count++;
     }
     return true;

@@ -32,12 +32,14 @@ struct scan_options {
     /* The type of SCAN's TYPE option. OBJECT_NONE stands for an unknown type name, which matches no
      * key. */
     uint8_t type;
-    bool no_values; /* NOVALUES of HSCAN, or NOSCORES of ZSCAN */
+    bool no_values;     /* NOVALUES of HSCAN, or NOSCORES of ZSCAN */
+    bool with_sizes;    /* WITHSIZES of SCAN */
+    uint64_t bytes_min; /* MINSIZE of SCAN, in live bytes */
 };
 
 /* Parses the options of a SCAN-like command, starting at argument `at`. `of` is the type whose
- * elements are scanned, or OBJECT_NONE for keys. TYPE is allowed only for keys, and NOVALUES only
- * for hashes. Returns false after writing an error. */
+ * elements are scanned, or OBJECT_NONE for keys. TYPE, MINSIZE and WITHSIZES are allowed only for
+ * keys, and NOVALUES only for hashes. Returns false after writing an error. */
 bool scan_options_parse(struct scan_options *s, const struct cmd_args *a, uint32_t at, uint8_t of,
                         struct reply *out);
 /* Returns true if the scan has no MATCH pattern or `name` matches it. The worst-case cost of
@@ -51,6 +53,14 @@ static inline bool scan_matches(struct view *v, const struct scan_options *s, st
     return v->work_max == UINT64_MAX ? view_glob(v, s->pattern, name, false)
                                      : bytes_glob(s->pattern, name, false);
 }
+/* Returns true if the key passes the options TYPE and MINSIZE. */
+static inline bool scan_selects(const struct scan_options *s, const struct object *o)
+{
+    return (!s->has_type || o->type == s->type) && o->live_bytes >= s->bytes_min;
+}
+/* Writes one element of a page of SCAN: the key's name, or with WITHSIZES an array of its name,
+ * type, live bytes and slot. */
+void scan_reply_key(struct reply *out, const struct scan_options *s, const struct object *o);
 /* Writes the reply of a SCAN-like command: the cursor, and an array of the `count` elements that
  * are already encoded in `items`. */
 void scan_reply(struct reply *out, uint64_t cursor, size_t count, struct buf *items);

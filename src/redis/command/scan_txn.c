@@ -272,7 +272,7 @@ static bool read_all(struct found *f, struct reply *out)
     return !f->view->missed;
 }
 
-/* Returns the number of collected keys that are live, match TYPE and are readable by the user.
+/* Returns the number of collected keys that are live, selected and readable by the user.
  * Appends those with an index in [from, to) to the reply. */
 static size_t reply_visible(const struct found *f, size_t from, size_t to, struct reply *out)
 {
@@ -284,9 +284,9 @@ static size_t reply_visible(const struct found *f, size_t from, size_t to, struc
             view_note_kept(v, o.expire_ms);
             continue;
         }
-        if (f->options.has_type && o.type != f->options.type) continue;
+        if (!scan_selects(&f->options, &o)) continue;
         if (v->user && !user_may_read(v->user, v->db, o.key)) continue;
-        if (count >= from && count < to) reply_bulk(out, o.key);
+        if (count >= from && count < to) scan_reply_key(out, &f->options, &o);
         count++;
     }
     return count;

@@ -572,7 +572,7 @@ const struct command keys_commands[] = {
     {"scan", NULL, -2, CMD_READONLY | CMD_SCANS_KEYSPACE, .fanout = CMD_FANOUT_CURSOR,
      .fn = scan_cmd_scan, .group = "generic", .since = "2.8.0", .complexity = "O(COUNT) a call",
      .summary = "Iterates over the keys of the selected database with a cursor",
-     .syntax = "cursor [MATCH pattern] [COUNT count] [TYPE type]"},
+     .syntax = "cursor [MATCH pattern] [COUNT count] [TYPE type] [MINSIZE bytes] [WITHSIZES]"},
     {"swapdb", NULL, 3, CMD_WRITE | CMD_FAST | CMD_SCANS_KEYSPACE, .fanout = CMD_FANOUT_SWAP,
      .fn = scan_txn_swapdb, .group = "server", .since = "4.0.0",
      .complexity = "O(N); reads all keys of both databases",

@@ -667,7 +667,8 @@ static bool get_options(const struct cmd_args *a, struct scan *s, struct reply *
     s->columns.row_bytes_max =
         node_is_small(s->node) ? COLUMNS_SMALL_ROW_BYTES_MAX : COLUMNS_ROW_BYTES_MAX;
     s->columns.bytes_max = node_is_small(s->node) ? SCAN_BYTES / 4 : SCAN_BYTES;
-    if (good && (s->values + s->dumps + !!s->columns.names > 1 ||
+    if (good && (s->options.with_sizes || s->options.bytes_min ||
+                 s->values + s->dumps + !!s->columns.names > 1 ||
                  (s->columns.of_elements && !s->columns.names))) {
         reply_error(out, ERR_SYNTAX);
         return false;
