@@ -515,6 +515,26 @@ TEST(the_unshipped_log_survives_a_restart_of_all_nodes)
     stop(&t);
 }
 
+/* Checks that the report has exactly the ranges that the store has, which must not change. */
+static void expect_reported_ranges(struct fixture *t, uint32_t expected)
+{
+    SCOPED_BUF storage = {0}, text = {0};
+    uint32_t count;
+    struct catalog *catalog = load(t);
+    struct catalog_range *r = catalog_ranges(catalog, &count);
+    assert_int_equal(count, expected);
+    buf_printf(&text, "ranges\r\n*%u\r\n", count);
+    for (uint32_t i = 0; i < count; i++)
+        buf_printf(&text, "*2\r\n:%lld\r\n:%lld\r\n", (long long)r[i].from_ms,
+                   (long long)r[i].to_ms);
+    buf_printf(&text, "$5\r\nfulls\r\n*%u\r\n", (unsigned)status(t)->fulls);
+    client_sendf(t->client, "SYNOD GATHER BACKUP");
+    struct bytes reply = client_reply(t->client, &storage);
+    assert_non_null(memmem(reply.data, reply.size, text.data, text.size));
+    mem_free(r);
+    catalog_free(catalog);
+}
+
 TEST(beyond_the_log_limit_a_gap_is_recorded_and_a_full_backup_follows)
 {
     struct fixture t;
@@ -526,6 +546,7 @@ TEST(beyond_the_log_limit_a_gap_is_recorded_and_a_full_backup_follows)
     for (int i = 0; i < 10; i++) write_keys(&t, 50), cluster_run(&t.c, 200);
     wal_stats(node_of(&t)->wal, &wal);
     assert_true(wal.segments <= 8);
+    expect_reported_ranges(&t, 1);
     set_reachable(&t, true);
     AWAIT(&t, status(&t)->fulls == 2 && status(&t)->state == BACKUP_RUNNING);
     write_keys(&t, 10);
@@ -533,6 +554,9 @@ TEST(beyond_the_log_limit_a_gap_is_recorded_and_a_full_backup_follows)
     assert_int_equal(status(&t)->gaps, 1);
     assert_int_equal(restored_keys(&t, t.moment[0].ms), 10);
     assert_int_equal(restored_keys(&t, t.moment[1].ms), -1);
+    set_reachable(&t, false);
+    cluster_run(&t.c, 1000);
+    expect_reported_ranges(&t, 2);
     stop(&t);
 }
 

@@ -596,8 +596,7 @@ const struct command local_commands[] = {
         .kind = CMD_IS_FOLLOW),
     SUB("gather", "synod", 3, CMD_LOADING | CMD_NOMULTI | CMD_NOSCRIPT, "cluster", "synod 0.9",
         "O(N) where N is the number of nodes",
-        "Returns the load, hot keys, slow log, transactions, users, incidents or findings of each "
-        "reachable node",
+        "Returns a report, such as the load, hot keys or slow log, of each reachable node",
         "report"),
     SUB("help", "synod", 2, CMD_LOADING, "cluster", "synod 0.1", "O(1)",
         "Returns the syntax and summary of each subcommand", ""),

@@ -92,7 +92,7 @@ static const struct kind {
     {"target endpoint", "cluster", "m#3", STRINGS},
     {"ratio", NULL, "1 #9", INTEGERS},
     {"protover", NULL, "2 3", INTEGERS},
-    {"report", NULL, "LOAD HOT SLOW SLOWLOG TXNS", STRINGS},
+    {"report", NULL, "LOAD HOT SLOW SLOWLOG TXNS BACKUP", STRINGS},
     {"seconds", NULL, "1 #200", INTEGERS},
     {"milliseconds ms ttl", NULL, "0 #200 #60000", INTEGERS},
     {"unix-time-seconds", NULL, "+1s +100s 1", INTEGERS},

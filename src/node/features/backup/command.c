@@ -1,7 +1,8 @@
 /* The table of the backup feature (backup.h), with its commands and its fields in INFO and in the
  * status. */
-#include "node/features/backup/backup.h"
+#include "node/features/backup/coordinator.h"
 #include "node/features/features.h"
+#include "node/frontend/client_bus.h"
 #include "node/frontend/server_commands.h"
 #include "node/replica/log_hooks.h"
 
@@ -78,6 +79,34 @@ static void put_status(struct node *n, json_t *cluster)
     json_object_set_new(cluster, "backup", backup);
 }
 
+static void reply_full(const struct catalog_full *f, struct reply *out)
+{
+    reply_map(out, 6);
+    reply_bulk_str(out, "id"), reply_i64(out, (int64_t)f->id);
+    reply_bulk_str(out, "began-ms"), reply_i64(out, f->began_ms);
+    reply_bulk_str(out, "completed-ms"), reply_i64(out, f->completed_ms);
+    reply_bulk_str(out, "bytes"), reply_i64(out, (int64_t)f->base_bytes);
+    reply_bulk_str(out, "log-bytes"), reply_i64(out, (int64_t)f->log_bytes);
+    reply_bulk_str(out, "restorable"), reply_bool(out, full_is_restorable(f));
+}
+
+/* SYNOD GATHER BACKUP. The report comes from memory, so it also works while the target is down. */
+static void put_history(struct node *n, struct reply *out)
+{
+    const struct catalog_view *v = coordinator_view(n);
+    if (!v) return reply_nil(out);
+    reply_map(out, 3);
+    reply_bulk_str(out, "now-ms"), reply_i64(out, backup_now_ms(n));
+    reply_bulk_str(out, "ranges"), reply_array(out, ARRAY_COUNT(v->ranges, struct catalog_range));
+    for (size_t i = 0; i < ARRAY_COUNT(v->ranges, struct catalog_range); i++) {
+        struct catalog_range range = ARRAY_AT(v->ranges, struct catalog_range)[i];
+        reply_array(out, 2), reply_i64(out, range.from_ms), reply_i64(out, range.to_ms);
+    }
+    reply_bulk_str(out, "fulls"), reply_array(out, ARRAY_COUNT(v->fulls, struct catalog_full));
+    for (size_t i = 0; i < ARRAY_COUNT(v->fulls, struct catalog_full); i++)
+        reply_full(&ARRAY_AT(v->fulls, struct catalog_full)[i], out);
+}
+
 static void create_backup(struct local_context *l)
 {
     if (backup_status(l->n)->state == BACKUP_OFF)
@@ -138,6 +167,7 @@ static const struct local_handler commands[] = {{"bgsave", local_save},
                                                 {0}};
 static const struct feature_info info[] = {
     {"Persistence", put_last_save}, {"Backup", put_info}, {0}};
+static const struct gather_report gather[] = {{"backup", {"info"}, put_history}, {0}};
 
 static const struct log_hooks log_hooks = {
     .applying = backup_note_entry,
@@ -157,6 +187,7 @@ const struct feature backup_feature = {
     .on_frame = backup_on_frame,
     .commands = commands,
     .info = info,
+    .gather = gather,
     .put_status = put_status,
     .log = &log_hooks,
     .archive_tickets = backup_archive_tickets,

@@ -45,6 +45,8 @@ void coordinator_free(struct backup *b)
     buf_deinit(&c->index.starts);
     catalog_free(c->index.catalog);
     buf_deinit(&c->view.cursors);
+    buf_deinit(&c->view.ranges);
+    buf_deinit(&c->view.fulls);
     mem_free(c);
     b->coordinator = NULL;
 }
@@ -96,6 +98,19 @@ static void view_fulls(struct backup_coordinator *c, const struct catalog *catal
     if (v->status.pending_full) v->last_began_ms = v->status.pending_began_ms;
 }
 
+static void view_history(struct catalog_view *v, const struct catalog *catalog)
+{
+    uint32_t count;
+    struct catalog_range *ranges = catalog_ranges(catalog, &count);
+    buf_clear(&v->ranges);
+    buf_append(&v->ranges, ranges, count * sizeof *ranges);
+    mem_free(ranges);
+    const struct catalog_full *fulls = catalog_fulls(catalog, &count);
+    buf_clear(&v->fulls);
+    for (uint32_t i = count > VIEW_FULLS_MAX ? count - VIEW_FULLS_MAX : 0; i < count; i++)
+        buf_append(&v->fulls, &fulls[i], sizeof *fulls);
+}
+
 static void log_changes(struct backup_coordinator *c, const struct catalog_status *old)
 {
     struct node *n = c->backup->node;
@@ -137,6 +152,7 @@ static void refresh_view(struct backup_coordinator *c)
     v->status = catalog_status(catalog);
     view_spans(v, catalog);
     view_fulls(c, catalog);
+    view_history(v, catalog);
     if (floor.index != v->floor.index || floor.ticket != v->floor.ticket) c->sweep.due_at = 0;
     v->floor = floor;
     if (v->status.pending_full != old.pending_full) c->full_bytes = 0;
@@ -762,6 +778,12 @@ static bool is_current(const struct backup_coordinator *c)
     return may_coordinate(n) && c->term == n->group[0]->term &&
            c->index.archive.cluster == n->ring.backup_id &&
            c->index.archive.signing_key == n->ring.custody.key;
+}
+
+const struct catalog_view *coordinator_view(const struct node *n)
+{
+    const struct backup_coordinator *c = backup_of(n) ? backup_of(n)->coordinator : NULL;
+    return c && is_current(c) && c->view.status.last_index && !c->fenced ? &c->view : NULL;
 }
 
 void coordinator_tick(struct backup *b)

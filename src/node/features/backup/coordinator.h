@@ -12,6 +12,7 @@
 
 /* The most intervals of the schedule between two full backups. */
 #define FULL_POSTPONED_INTERVALS_MAX 30
+#define VIEW_FULLS_MAX               64
 
 /* The coordinator's knowledge of one node, which may be its own. */
 struct uploader {
@@ -38,6 +39,8 @@ struct catalog_view {
         restorable;    /* provides the newest restore point; its id is 0 if none does */
     int64_t oldest_ms; /* see struct backup_status */
     struct archive_floor floor;
+    struct buf ranges; /* struct catalog_range, ascending */
+    struct buf fulls;  /* struct catalog_full: the newest VIEW_FULLS_MAX, oldest first */
 };
 
 enum index_task { INDEX_LOAD, INDEX_CLAIM, INDEX_DISPUTE, INDEX_APPEND /* and then prune */ };
@@ -167,6 +170,8 @@ bool coordinator_is_future(const struct backup_coordinator *c, int64_t ms);
 /* Returns the cost of reading the log of view.restorable, if it has that many indexes. A request
  * counts as SCRUB_REQUEST_BYTES. */
 uint64_t coordinator_log_cost_bytes(const struct backup_coordinator *c, uint64_t indexes);
+/* Returns NULL unless this node coordinates the cluster's own archive, and has read it. */
+const struct catalog_view *coordinator_view(const struct node *n);
 void coordinator_free(struct backup *b);
 
 /* ---- custody.c ---- */
