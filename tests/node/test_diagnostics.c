@@ -196,6 +196,37 @@ TEST(resetstat_resets_info_but_neither_rates_nor_metrics)
     cluster_deinit(&c);
 }
 
+/* Returns the lag of a node's replicas in the metrics of the leader of group 0. */
+static uint64_t lag_of(struct cluster *c, uint32_t node)
+{
+    SCOPED_BUF metrics = {0};
+    char name[64];
+    int size = snprintf(name, sizeof name, "\nsynod_replica_lag_entries{node=\"%u\"} ", node + 1);
+    metrics_put(c->member[cluster_leader(c, 0)].node, &metrics);
+    buf_u8(&metrics, 0);
+    const char *line = strstr((char *)metrics.data, name);
+    assert_non_null(line);
+    return strtoull(line + size, NULL, 10);
+}
+
+TEST(the_lag_of_a_replica_grows_while_its_node_is_down)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    uint32_t leader = cluster_leader(&c, 0), other = cluster_other(&c, 0);
+    struct client *k = client_open(&c, leader);
+    client_check(k, "SET a 1", OK);
+    cluster_run(&c, 500);
+    cluster_kill(&c, other);
+    for (int i = 0; i < 50; i++) client_check(k, "SET a 1", OK);
+    assert_in_range(lag_of(&c, other), 50, 60);
+    assert_int_equal(lag_of(&c, 3 - leader - other), 0);
+    cluster_start(&c, other);
+    cluster_run(&c, 3000);
+    assert_int_equal(lag_of(&c, other), 0);
+    cluster_deinit(&c);
+}
+
 /* collectd and many scripts take the first place where a name occurs. */
 TEST(no_earlier_line_of_info_contains_the_name_of_a_field)
 {

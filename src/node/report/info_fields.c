@@ -485,6 +485,9 @@ const struct info_field info_fields[] = {
      "One line per local replica with data: the group's `slots`, the node id of its `leader`, the "
      "last `chosen` log position, the last position `flushed` to the storage engine, and `lag_ms`, "
      "an upper bound on the replica's staleness (-1 if unknown)."},
+    {NULL, INFO_GAUGE, INFO_NO_UNIT,
+     "The most log entries that a replica on that node lacks, of the groups that this node leads.",
+     .metric = "synod_replica_lag_entries", .labels = "node"},
 
     {"CPU", INFO_SECTION, INFO_NO_UNIT, "Processor time of the server process."},
     {"used_cpu_sys", INFO_COUNTER, INFO_SECONDS, "CPU time spent in the kernel.",

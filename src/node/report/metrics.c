@@ -59,6 +59,29 @@ static void put_groups(struct node *n, struct buf *out)
                        keys[db] ? expiry_stats_get(n, db).share * (double)keys[db] : 0);
 }
 
+/* A member that has reported no position to this leader is left out, because its whole log would
+ * count as lag. */
+static void put_lag(struct node *n, struct buf *out)
+{
+    uint64_t lag[NODE_POSITIONS + 1] = {0};
+    struct node_set measured = {0};
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        struct group *g = n->group[i];
+        for (int m = 0; g->leading && m < g->config.count; m++) {
+            uint16_t id = g->config.member[m].node;
+            uint64_t chosen = paxos_chosen(g->px), at = status_position(g, &g->config.member[m]);
+            if (!at || !node_is_member(n, id)) continue;
+            node_set_add(&measured, id);
+            lag[node_position(id)] = u64_max(lag[node_position(id)], chosen - u64_min(at, chosen));
+        }
+    }
+    metrics_head(out, "synod_replica_lag_entries");
+    NODE_FOR_EACH (n, id)
+        if (node_set_has(measured, id))
+            buf_printf(out, "synod_replica_lag_entries{node=\"%u\"} %llu\n", id,
+                       (unsigned long long)lag[node_position(id)]);
+}
+
 static void put_feature_metrics(struct node *n, const char *section, struct buf *out)
 {
     FEATURE_FOR_EACH (n, f)
@@ -77,6 +100,7 @@ void metrics_put(struct node *n, struct buf *out)
     metrics_head(out, "synod_finding_level");
     doctor_put_metric(n, &info, out);
     put_groups(n, out);
+    put_lag(n, out);
     metrics_head(out, "synod_cluster_state");
     verdict_put_metric(n, out);
     metrics_head(out, "synod_zone_rtt_seconds");

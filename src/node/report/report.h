@@ -68,6 +68,9 @@ void expiry_stats_free(struct node *n); /* Call it after the pool has stopped. *
 /* Fills in the status that this node reports to other nodes, except for two totals: its number of
  * keys and the number of groups that it leads. */
 void status_report(struct node *n, struct wire_report *r);
+/* Returns the log position that a member is known to have reached, or 0 if it has not reported one.
+ * The group must have a replica on this node. */
+uint64_t status_position(struct group *g, const struct paxos_member *m);
 /* Appends the JSON reply of SYNOD STATUS (see cli/admin/status.h). */
 void status_json(struct node *n, struct buf *out);
 

@@ -154,15 +154,19 @@ static json_t *replica_json_from_map(struct group *g, const struct paxos_member 
                      "applied", 0, "lag", -1);
 }
 
+uint64_t status_position(struct group *g, const struct paxos_member *m)
+{
+    if (m->node == g->node->identity.node) return paxos_chosen(g->px);
+    const struct group_peer *gp = group_peer(g, m->node);
+    return u64_max(gp ? gp->chosen : 0, g->leading ? paxos_match(g->px, m->replica) : 0);
+}
+
 static json_t *replica_json(struct group *g, const struct paxos_member *m, uint64_t chosen)
 {
     struct node *n = g->node;
     bool self = m->node == n->identity.node;
     const struct group_peer *gp = self ? NULL : group_peer(g, m->node);
-    uint64_t applied = self ? paxos_chosen(g->px) : gp ? gp->chosen : 0;
-    if (!self && g->leading && paxos_match(g->px, m->replica) > applied)
-        applied = paxos_match(g->px, m->replica);
-    if (applied > chosen) applied = chosen;
+    uint64_t applied = u64_min(status_position(g, m), chosen);
     json_int_t lag = !self && (!gp || !gp->reported_at) ? -1 : (json_int_t)(chosen - applied);
     json_t *j = json_pack("{s:i, s:i, s:s, s:b, s:I, s:I}", "node", (int)m->node, "replica",
                           (int)m->replica, "role", role_name(g, m), "votes",
