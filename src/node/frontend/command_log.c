@@ -164,7 +164,7 @@ static void add_entry(struct client *c, const struct queued_reply *a, enum comma
 static inline void note(struct client *c, const struct queued_reply *a, enum command_log_type type,
                         uint64_t value)
 {
-    if (value >= (uint64_t)setting_number(c->node, logs[type].threshold))
+    if (value >= (uint64_t)setting_number(c->node, logs[type].threshold) && !c->labels.is_unlogged)
         add_entry(c, a, type, value);
 }
 

@@ -167,7 +167,8 @@ struct client_labels {
     bool wants_cluster;                     /* CLIENT CAPA cluster */
     bool on_lane_port;                      /* it addresses one lane, and not the host */
     bool on_sentinel_port;                  /* it sees the node as a Redis Sentinel */
-    uint8_t feature[FEATURES_MAX];          /* a byte for each feature (core/feature.h) */
+    bool is_unlogged;              /* COMMANDLOG omits its commands; no command may set this */
+    uint8_t feature[FEATURES_MAX]; /* a byte for each feature (core/feature.h) */
 };
 
 struct client {
