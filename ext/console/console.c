@@ -149,7 +149,8 @@ static struct console_batch *run_commands(struct node *n, struct io_conn *conn,
         console_respond_error(conn, BAD_REQUEST, error);
     else
         b = console_batch_new(n, conn, console_session_user(n, conn, token_of(r)), (uint8_t)index,
-                              &input, json_array_size(commands));
+                              &input, json_array_size(commands),
+                              console_is_poll(commands) && console_sessions_admit_poll(n));
     return b;
 }
 
@@ -206,5 +207,6 @@ static void free_batch(void *batch)
 
 static const struct http_service service = {claims, check, serve, poll_batch, free_batch};
 
-static const struct feature console_feature = {.free = console_sessions_free, .http = &service};
+static const struct feature console_feature = {
+    .free = console_sessions_free, .http = &service, .gather = console_reports};
 EXTENSION_ADD(features, console_feature);

@@ -8,13 +8,14 @@
  *   console_session.c   tokens
  *   console_batch.c     runs the commands of one request
  *   console_json.c      converts commands from JSON, and replies to JSON
+ *   console_reports.c   reports for SYNOD GATHER
  *
  * Threading: everything runs on the event loop. */
 #ifndef SYNOD_EXT_CONSOLE_CONSOLE_H
 #define SYNOD_EXT_CONSOLE_CONSOLE_H
 
 #include "node/features/features.h"
-#include "node/frontend/frontend.h"
+#include "node/frontend/client_bus.h"
 #include "node/frontend/http_service.h"
 
 #include <jansson.h>
@@ -42,12 +43,16 @@ const char *console_session_begin(struct node *n, const struct user *u, bool imp
 struct user *console_session_user(struct node *n, const struct io_conn *conn, struct bytes token);
 void console_session_end(struct node *n, struct bytes token);
 void console_sessions_free(struct node *n);
+/* Counts a poll, and returns false if the node gets more than a few open pages explain. There must
+ * be a session. */
+bool console_sessions_admit_poll(struct node *n);
 
 /* ---- console_batch.c ---- */
 /* Prepares to run `count` commands, which `input` holds in RESP, as user `u`. Takes over `input`.
- * Returns NULL after writing an error response to `http`. */
+ * With `is_poll`, they stay out of the slow log. Returns NULL after writing an error response to
+ * `http`. */
 struct console_batch *console_batch_new(struct node *n, struct io_conn *http, struct user *u,
-                                        uint8_t db, struct buf *input, size_t count);
+                                        uint8_t db, struct buf *input, size_t count, bool is_poll);
 /* Advances the batch. Returns true once it has written its response. Call it in each tick.
  * *bytes_left is the size of the replies that the caller still permits to be converted to JSON. A
  * response is deducted from it, or else waits for the next tick. */
@@ -60,7 +65,14 @@ void console_batch_free(struct console_batch *b);
 size_t console_count_json_values(struct bytes text);
 /* Appends the JSON array `commands` to `out` in RESP. Returns NULL, or a static error text. */
 const char *console_commands_from_json(const json_t *commands, struct buf *out);
+/* Returns true if the pages poll with this command, whose name is as in "synod|status". */
+bool console_polls_with(const char *name);
+/* Returns true if the JSON array `commands` consists of one such command. */
+bool console_is_poll(const json_t *commands);
 /* Appends the first reply of *in, which must be complete, to `out` as JSON, and advances *in. */
 void console_reply_to_json(struct bytes *in, struct buf *out);
+
+/* ---- console_reports.c ---- */
+extern const struct gather_report console_reports[];
 
 #endif

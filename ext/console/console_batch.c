@@ -63,7 +63,7 @@ static const struct io_ops ops = {.conn_close = conn_close,
 /* ---- the batch ---- */
 
 /* Returns NULL, or the error with which the client port would reject this user's connection. */
-static const char *open_client(struct console_batch *b, struct user *u, uint8_t db)
+static const char *open_client(struct console_batch *b, struct user *u, uint8_t db, bool is_poll)
 {
     const char *error = auth_connection_error(b->node, &b->conn);
     if (error) return error;
@@ -74,12 +74,13 @@ static const char *open_client(struct console_batch *b, struct user *u, uint8_t 
     b->closed = false;
     c->version = 3;
     c->db = db;
+    c->labels.is_unlogged = is_poll;
     buf_append_bytes(&c->labels.name, BYTES("console"));
     return auth_assume(c, u);
 }
 
 struct console_batch *console_batch_new(struct node *n, struct io_conn *http, struct user *u,
-                                        uint8_t db, struct buf *input, size_t count)
+                                        uint8_t db, struct buf *input, size_t count, bool is_poll)
 {
     struct console_batch *b = mem_alloc(sizeof *b);
     *b = (struct console_batch){
@@ -92,7 +93,7 @@ struct console_batch *console_batch_new(struct node *n, struct io_conn *http, st
         .closed = true};
     memcpy(b->conn.peer, http->peer, sizeof http->peer);
     buf_move(&b->input, input);
-    const char *error = open_client(b, u, db);
+    const char *error = open_client(b, u, db, is_poll);
     if (!error) return b;
     console_respond_error(http, "503 Service Unavailable", error);
     console_batch_free(b);

@@ -81,6 +81,28 @@ const char *console_commands_from_json(const json_t *commands, struct buf *out)
     return error;
 }
 
+/* Each of these only reads a report of bounded size. The server decides this, and not the request,
+ * so that nobody can hide other commands from the slow log. */
+bool console_polls_with(const char *name)
+{
+    static const char *const names[] = {"job|history",  "job|list",      "synod|events",
+                                        "synod|gather", "synod|history", "synod|sites",
+                                        "synod|status"};
+    for (size_t i = 0; i < COUNT_OF(names); i++)
+        if (bytes_equal_nocase(bytes_str(name), names[i])) return true;
+    return false;
+}
+
+bool console_is_poll(const json_t *commands)
+{
+    char name[COMMAND_NAME_MAX];
+    const char *container = json_string_value(json_array_get(json_array_get(commands, 0), 0));
+    const char *sub = json_string_value(json_array_get(json_array_get(commands, 0), 1));
+    if (json_array_size(commands) != 1 || !container || !sub) return false;
+    snprintf(name, sizeof name, "%s|%s", container, sub);
+    return console_polls_with(name);
+}
+
 /* ---- replies ---- */
 
 /* Returns the size of the well-formed UTF-8 sequence of at least two bytes at `at` (RFC 3629,

@@ -1,6 +1,7 @@
 /* The sessions of the web console (console.h). They exist only in the memory of one node. */
 #include "ext/console/console.h"
 #include "base/mem.h"
+#include "base/rate_limit.h"
 
 #include <openssl/crypto.h>
 #include <openssl/rand.h>
@@ -11,6 +12,7 @@
 #define USER_SESSIONS_MAX 32 /* so that one user cannot end the sessions of all others */
 #define SESSION_IDLE_NS   (3600 * 1000 * MS)
 #define SESSION_LIFE_NS   (12 * SESSION_IDLE_NS) /* because an open console is never idle */
+#define POLLS_PER_S       50                     /* an open page sends up to eight */
 
 struct session {
     char token[CONSOLE_TOKEN_SIZE + 1];
@@ -23,6 +25,7 @@ struct session {
 
 struct console_sessions {
     struct session item[SESSIONS_MAX];
+    struct rate_limit polls;
 };
 
 /* Returns NULL before the first login. */
@@ -104,4 +107,9 @@ void console_session_end(struct node *n, struct bytes token)
 void console_sessions_free(struct node *n)
 {
     mem_free(sessions_of(n));
+}
+
+bool console_sessions_admit_poll(struct node *n)
+{
+    return rate_limit_admit(&sessions_of(n)->polls, n->now, 1000 * MS / POLLS_PER_S, POLLS_PER_S);
 }

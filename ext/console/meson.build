@@ -16,6 +16,7 @@ console_files = files(
 console_table = custom_target('console_table', input: console_files, output: 'asset_table.c',
   command: [find_program('embed'), '@OUTPUT@', '@CURRENT_SOURCE_DIR@/static', '@INPUT@'])
 console_lib = static_library('synod_console',
-  'assets.c', 'console.c', 'console_batch.c', 'console_json.c', 'console_session.c', console_table,
+  'assets.c', 'console.c', 'console_batch.c', 'console_json.c', 'console_reports.c',
+  'console_session.c', console_table,
   include_directories: root_inc, dependencies: node_dep)
 node_extensions += declare_dependency(link_whole: console_lib, dependencies: node_dep)

@@ -184,6 +184,52 @@ def reports_cover_all_nodes_and_obey_the_rights_of_the_user(env):
     until(20, "another node shows the drain", lambda: "node 2 is draining" in str(c.nodes[2].do("SYNOD", "EVENTS")))
 
 
+@scenario(backends=ONCE)
+def polling_stays_out_of_the_slow_log_but_hides_nothing_else(env):
+    c, b = start(env)
+    k = c.nodes[0].conn()
+
+    def logged():
+        return [b" ".join(entry[3]).decode() for entry in k.pipeline([("SLOWLOG", "GET", -1), ("SLOWLOG", "RESET")])[0]
+                if entry[5] == b"console"]
+
+    k.pipeline([("CONFIG", "SET", "slowlog-log-slower-than", 0), ("SLOWLOG", "RESET")])
+    for poll in ("SYNOD STATUS", "synod gather storage", "SYNOD EVENTS", "SYNOD SITES", "JOB LIST", "JOB HISTORY"):
+        b.run(poll.split())
+    expect(logged() == [])
+    b.run(["KEYS", "*"])
+    b.run(["SYNOD", "STATUS"], ["DBSIZE"])
+    c.nodes[0].conn().pipeline([("CLIENT", "SETNAME", "console"), ("SYNOD", "EVENTS")])
+    expect({"KEYS *", "SYNOD STATUS", "DBSIZE", "SYNOD EVENTS"} <= set(logged()))
+    until(30, "a flood of polls is logged", lambda: [b.run(["SYNOD", "EVENTS"]) for _ in range(100)] and logged())
+
+
+def plain(reply):
+    if isinstance(reply, dict):
+        return {key: plain(value) for key, value in reply["map"]}
+    return [plain(item) for item in reply] if isinstance(reply, list) else reply
+
+
+@scenario(backends=ONCE)
+def the_reports_of_commands_and_space_are_exact_and_need_their_rights(env):
+    c, b = start(env)
+    k = c.nodes[0].conn()
+    k.pipeline([("SET", f"key:{i}", "x" * i) for i in range(100)] + [("INCR", "key:1"), ("INCR",), ("SELECT", 3), ("SET", "a", 1)])
+    commands = {row["command"]: row for row in plain(gather(b, "COMMANDS")[1])["commands"]}
+    expect([(commands[name]["calls"], commands[name]["errors"]) for name in ("set", "incr")] == [(101, 0), (2, 2)], commands)
+    expect(sum(calls for _, calls in commands["set"]["latency-us"]) == 101 and "synod|status" not in commands)
+    keys = b.run(["SCAN", "0", "COUNT", "1000", "WITHSIZES"])[0][1]
+    slots = plain(gather(b, "SLOTS")[1])
+    expect(slots["slots"] == 16384 and [(d["db"], d["keys"]) for d in slots["databases"]] == [(0, 100), (3, 1)], slots)
+    expect(slots["databases"][0]["bytes"] == sum(size for _, _, size, _ in keys))
+    expect(slots["databases"][0]["fullest"] == [[slot, 1, size] for _, _, size, slot in sorted(keys, key=lambda key: -key[2])[:17]])
+    info = c.nodes[0].do("INFO").decode()
+    expect(all(f"\n{name}:" in info for name in plain(gather(b, "STORAGE")[1]).keys() - {"uptime-ms", "repairs"}))
+    expect(k.do("ACL", "SETUSER", "app", "on", ">sesame", "~app:*", "+@all", "-info") == b"OK" and b.login(user="app", password="sesame") == 200)
+    replies = b.run(*[["SYNOD", "GATHER", name] for name in ("COMMANDS", "STORAGE", "SLOTS", "BACKUP")])
+    expect(all(reply["error"].startswith("NOPERM") for reply in replies), replies)
+
+
 @scenario(backends=ONCE, real_timers=True)
 def the_console_works_without_a_majority_and_after_a_restart(env):
     c, b = start(env, nodes=3)
