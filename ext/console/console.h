@@ -65,7 +65,8 @@ void console_batch_free(struct console_batch *b);
 size_t console_count_json_values(struct bytes text);
 /* Appends the JSON array `commands` to `out` in RESP. Returns NULL, or a static error text. */
 const char *console_commands_from_json(const json_t *commands, struct buf *out);
-/* Returns true if the pages poll with this command, whose name is as in "synod|status". */
+/* Returns true if the pages poll with this command, whose first two words are joined as in
+ * "synod|status". */
 bool console_polls_with(const char *name);
 /* Returns true if the JSON array `commands` consists of one such command. */
 bool console_is_poll(const json_t *commands);

@@ -85,9 +85,9 @@ const char *console_commands_from_json(const json_t *commands, struct buf *out)
  * so that nobody can hide other commands from the slow log. */
 bool console_polls_with(const char *name)
 {
-    static const char *const names[] = {"job|history",  "job|list",      "synod|events",
-                                        "synod|gather", "synod|history", "synod|sites",
-                                        "synod|status"};
+    static const char *const names[] = {"info|backup",  "job|history",  "job|list",
+                                        "synod|events", "synod|gather", "synod|history",
+                                        "synod|sites",  "synod|status"};
     for (size_t i = 0; i < COUNT_OF(names); i++)
         if (bytes_equal_nocase(bytes_str(name), names[i])) return true;
     return false;

@@ -75,7 +75,8 @@ static const char *const storage_fields[] = {
     "engine_disk_bytes",    "engine_live_data_bytes",     "engine_compaction_pending_bytes",
     "engine_files_damaged", "engine_compactions_running", "disk_free_bytes",
     "value_cache_bytes",    "value_cache_limit_bytes",    "value_cache_hits",
-    "value_cache_misses",   "read_cache_misses",          "replicas_to_rebuild"};
+    "value_cache_misses",   "read_cache_misses",          "replicas_to_rebuild",
+    "memtable_bytes"};
 
 /* Lists a replica that is damaged, or that is being copied to this node. */
 static void put_repair(struct group *g, struct list_reply *l)

@@ -32,6 +32,15 @@ export function undrain({ id, address }) {
   });
 }
 
+export function createBackup() {
+  confirmChange({
+    title: "Take a full backup?",
+    text: "The nodes will upload all data. Commands and restore points continue meanwhile.",
+    verb: "Start the backup",
+    action: () => change(["SYNOD", "BACKUP", "CREATE"], "A full backup has been requested."),
+  });
+}
+
 const hasReplicas = ({ id }, { groups }) => groups.some(({ replicas }) => replicas.some(({ node }) => node === id));
 
 // Returns true for a drained node, and for one that is down while the others can take its replicas.

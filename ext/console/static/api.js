@@ -48,8 +48,8 @@ export async function logout() {
 
 // Runs commands on one connection and returns their replies in the server's JSON form. Status 401
 // means that nothing ran, so it is safe to log in again and resend.
-export async function send(commands, timeoutMs) {
-  const attempt = async () => (await post("/api/commands", { commands }, timeoutMs)).replies;
+export async function send(commands, timeoutMs, db) {
+  const attempt = async () => (await post("/api/commands", { commands, db }, timeoutMs)).replies;
   try {
     return await attempt();
   } catch (error) {
@@ -71,8 +71,8 @@ export function decode(reply) {
 }
 
 // Runs one command and returns its decoded reply. Throws an error reply.
-export async function call(command, timeoutMs) {
-  const reply = decode((await send([command.map(String)], timeoutMs))[0]);
+export async function call(command, timeoutMs, db) {
+  const reply = decode((await send([command.map(String)], timeoutMs, db))[0]);
   if (reply instanceof ReplyError) throw reply;
   return reply;
 }

@@ -8,6 +8,7 @@ export const clock = (ms) => new Date(ms).toLocaleTimeString("en-GB");
 export const capitalize = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 export const list = (items) => new Intl.ListFormat("en-GB").format(items.map(String));
 export const percent = (value) => `${short(value)}%`;
+export const commandName = (name) => visible(name.toUpperCase().replace("|", " "));
 
 // Shows the date too, unless it is today.
 export function moment(ms) {

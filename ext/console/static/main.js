@@ -10,6 +10,7 @@ import { findingSources, verdict } from "./findings.js";
 import { clock, visible } from "./format.js";
 import { load, recordedSources } from "./load.js";
 import activity from "./pages/activity.js";
+import backups from "./pages/backups.js";
 import command from "./pages/command.js";
 import events from "./pages/events.js";
 import groups from "./pages/groups.js";
@@ -18,11 +19,12 @@ import jobs from "./pages/jobs.js";
 import node from "./pages/node.js";
 import nodes from "./pages/nodes.js";
 import overview from "./pages/overview.js";
+import storage from "./pages/storage.js";
 import { status } from "./poll.js";
 import { consoleOf, pageName } from "./route.js";
 import { symbol } from "./widgets.js";
 
-const PAGES = new Map(Object.entries({ overview, history, nodes, node, groups, activity, events, jobs, command }));
+const PAGES = new Map(Object.entries({ overview, history, nodes, node, groups, storage, backups, activity, events, jobs, command }));
 const POLL_MS = 1000;
 // The node builds the status on its event loop, so a large one is polled less often.
 const POLL_MS_PER_GROUP = 2;

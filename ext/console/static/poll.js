@@ -3,6 +3,7 @@
 import { Refused, ReplyError, call } from "./api.js";
 
 const TIMEOUT_MS = 4000;
+export const WINDOW_MS = 10_000;
 
 // `value` is the last result, or undefined. `error` describes the last poll's failure, if any.
 export class Source {
@@ -54,6 +55,22 @@ export async function gather(subject) {
     nodes: lists.map(([node]) => Number(node)),
     rows: lists.flatMap(([node, rows]) => rows.map((row) => ({ node: Number(node), row }))),
   };
+}
+
+// Returns a source for a report with cumulative counters. Its value has `nodes`, a list of {node,
+// after, before, seconds}: the latest report, and one from up to WINDOW_MS earlier, if the node has
+// sent one since it started.
+export function reportChanges(subject) {
+  return new Source(async (previous) => {
+    const latest = { reports: await ask("SYNOD", "GATHER", subject), ms: performance.now() };
+    const earlier = (previous?.samples ?? []).filter(({ ms }) => latest.ms - ms <= WINDOW_MS);
+    const nodes = Object.entries(latest.reports).map(([node, after]) => {
+      const startedMs = latest.ms - after["uptime-ms"];
+      const before = earlier.find(({ reports, ms }) => ms > startedMs && reports[node]?.["uptime-ms"] < after["uptime-ms"])?.reports[node];
+      return { node: Number(node), after, before, seconds: (after["uptime-ms"] - before?.["uptime-ms"]) / 1000 };
+    });
+    return { samples: [...earlier, latest], nodes };
+  });
 }
 
 export const status = new Source(async () => JSON.parse(await ask("SYNOD", "STATUS")));

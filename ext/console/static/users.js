@@ -1,10 +1,9 @@
 // The load by user, from the difference between the nodes' cumulative counters (SYNOD GATHER USERS).
 import { sum } from "./cluster.js";
 import { compact, count, micros, visible } from "./format.js";
-import { Source, gather } from "./poll.js";
-import { card, empty, meter, show, table } from "./widgets.js";
+import { Source, WINDOW_MS, gather } from "./poll.js";
+import { card, coverage, empty, meter, show, table } from "./widgets.js";
 
-const WINDOW_MS = 10_000;
 const ROWS_MAX = 25;
 const COUNTERS = ["commands", "compute-us", "wait-us"];
 
@@ -45,5 +44,5 @@ function userTable({ samples, rows }) {
   });
 }
 
-export const userCard = () => card("Users", "All nodes, over the last 10 s",
+export const userCard = () => card("Users", `From ${coverage(users.value?.samples.at(-1).nodes)}, over the last 10 s`,
   show(users, (value) => (value.rows.length ? userTable(value) : empty("No user has sent a command."))));

@@ -19,8 +19,15 @@ export const badge = (tone, text) => h(`span.badge.${tone}`, null, symbol(tone),
 export const code = (text, lengthMax) => h("code", null, visible(text, lengthMax));
 export const empty = (text) => h("p.empty", null, text);
 export const muted = (...text) => h("span.muted", null, text);
+export const stat = (name, ...value) => h("div", null, h("dt", null, name), h("dd", null, value));
 export const nodeName = (id) => h(`span.node.${colourOf(id)}`, null, `Node ${id}`);
 export const nodeLink = (id, range) => h("a.quiet", { href: address("node", { id, ...range }) }, nodeName(id));
+
+// Names the share of the members that have sent a report.
+export function coverage(answered) {
+  const all = status.value?.nodes.length;
+  return answered?.length < all ? `${answered.length} of ${all} nodes` : "all nodes";
+}
 
 const EVENT_TONES = { outage: "bad", crash: "bad", fatal: "bad", disk: "warn", node: "warn", network: "warn",
   clock: "warn", backup: "warn", move: "busy", resize: "busy" };

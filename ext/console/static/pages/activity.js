@@ -1,5 +1,6 @@
+import { commandCard, commands } from "../commands.js";
 import { h } from "../dom.js";
-import { compact, duration, micros, moment, visible } from "../format.js";
+import { commandName, compact, duration, micros, moment, visible } from "../format.js";
 import { openIncidentCard } from "../incidents.js";
 import { hotKeys, openIncidents, slowLog, status, transactions } from "../poll.js";
 import { userCard, users } from "../users.js";
@@ -68,7 +69,7 @@ const slowestCall = ({ node, seconds, us, args, client, compute }) => [
 
 function slowLogTable(rows) {
   return table("Slow log", rows, ({ row }) => row.command, {
-    Command: ({ row }) => h("strong", null, visible(row.command.toUpperCase().replace("|", " "))),
+    Command: ({ row }) => h("strong", null, commandName(row.command)),
     ">Calls": ({ row }) => compact(row.count),
     ">Mean computing": ({ row }) => micros(row.compute / row.count),
     ">Mean waiting": ({ row }) => micros(row.wait / row.count),
@@ -80,9 +81,10 @@ function slowLogTable(rows) {
 export default {
   title: "Activity",
   icon: "M3 12h4l3-8 4 16 3-8h4",
-  sources: () => [openIncidents, users, hotKeys, transactions, slowLog],
+  sources: () => [openIncidents, commands, users, hotKeys, transactions, slowLog],
   render: () => [
     openIncidentCard(),
+    commandCard(),
     userCard(),
     section("Hot keys", hotKeys, ([, , commands]) => commands, "No key stands out.", hotKeyTable),
     section("Open transactions", transactions, transactionRank, "No transaction is open.", transactionTable),

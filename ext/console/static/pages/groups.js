@@ -69,6 +69,7 @@ function toolbar(nodes, pages, refresh) {
 }
 
 function list({ nodes, groups }, refresh) {
+  if (groups.length === 1) return groupTable(groups);
   if (Number(view.filter) && !nodes.some(({ id }) => id === Number(view.filter))) view.filter = "all";
   const rows = groups.filter(matches).sort(ORDERS[view.order]);
   const pages = Math.max(1, Math.ceil(rows.length / PAGE_ROWS));

@@ -5,7 +5,7 @@ import { compact, count, duration, micros } from "../format.js";
 import { latencyChart, load, throughputChart } from "../load.js";
 import { events, sites, status } from "../poll.js";
 import { ring } from "../ring.js";
-import { card, muted, show, table } from "../widgets.js";
+import { card, muted, show, stat, table } from "../widgets.js";
 import { eventList } from "./events.js";
 import { nodeTable } from "./nodes.js";
 
@@ -25,7 +25,6 @@ function standbyLag({ role, lag_ms, failing }) {
 }
 
 function stats({ cluster, nodes, groups }) {
-  const stat = (name, ...value) => h("div", null, h("dt", null, name), h("dd", null, value));
   const share = (rows, test) => [count(rows.filter(test).length), muted(` of ${count(rows.length)}`)];
   const measured = (name, format) => {
     const value = load.error ? null : load.value?.[name];
@@ -38,7 +37,7 @@ function stats({ cluster, nodes, groups }) {
     stat("Keys", compact(sum(groups, (group) => group.keys))),
     stat("Commands/s", measured("rate", compact)),
     stat("p99 latency", measured("p99", micros)),
-    stat("Last restore point", restorePoint(cluster.backup)),
+    stat(h("a.quiet", { href: "#backups" }, "Last restore point"), restorePoint(cluster.backup)),
     cluster.standby && stat("Standby", standbyLag(cluster.standby)));
 }
 
@@ -68,6 +67,7 @@ function sitesCard(all) {
 }
 
 const link = (page, text) => h("a", { href: `#${page}` }, text);
+const eventCard = () => card("Recent events", [link("events", "All events"), " · ", link("history", "Past incidents")], eventList(EVENTS_MAX));
 
 export default {
   title: "Overview",
@@ -79,9 +79,9 @@ export default {
     h("div.columns", null,
       card("Throughput", "Commands per second", show(load, () => throughputChart.placeholder())),
       card("Latency", "From arrival to reply, all nodes", show(load, () => latencyChart.placeholder()))),
-    h("div.columns.uneven", null,
-      card("Slot ring", link("groups", "All groups"), show(status, ring)),
-      card("Recent events", [link("events", "All events"), " · ", link("history", "Past incidents")], eventList(EVENTS_MAX))),
+    status.value?.groups.length > 1
+      ? h("div.columns.uneven", null, card("Slot ring", link("groups", "All groups"), show(status, ring)), eventCard())
+      : eventCard(),
     card("Nodes", link("nodes", `All ${status.value?.nodes.length ?? ""} nodes`), show(status, someNodes)),
     sites.value?.length > 0 && sitesCard(sites.value),
     status.value && problems().length === 0 && findingCard(),
