@@ -20,7 +20,7 @@ sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import Skip, expect, free_ports, main, options_parse, require_extension, run, scenario, until
 from network import Network, move_into_a_namespace
 from programs import tool
-from prometheus import Prometheus, http, http_address, with_http
+from prometheus import PANELS, Prometheus, http, http_address, with_http
 
 ONE = ("epoll",)  # nothing here depends on the I/O backend
 
@@ -235,6 +235,32 @@ def the_alert_about_the_backup_fires_when_its_target_is_lost(env):
     prometheus = Prometheus(env, [n])
     prometheus.expect_fires("backup-failing", lambda: (target.rename(f"{target}.lost"), target.touch()))
     expect(n.status()["cluster"]["backup"]["error"], "the status has no error")
+
+
+@long_scenario
+def the_dashboard_shows_the_age_of_the_backup_and_the_lag_of_a_node_that_is_down(env):
+    c, target = with_http(env.cluster(groups=2, log_mib=8)), pathlib.Path(env.dir, "backup")
+    for n in c.nodes:
+        n.extra += ["--backup-target", str(target)]
+    n, _, last = c.up().nodes
+    until(60, "a restore point exists", lambda: n.status()["cluster"]["backup"]["last_point_ms"])
+    prometheus = Prometheus(env, c.nodes)
+
+    def age():
+        return prometheus.panel("Age of the backup")["newest restore point"]
+
+    def lagging():
+        lag = prometheus.panel("Replica lag")
+        return len(lag) == 3 and [name for name, entries in lag.items() if entries >= 200]
+    until(60, "every panel has data", lambda: (n.do("SET", "a", 1), all(map(prometheus.panel, PANELS)))[1], 0.5)
+    until(60, "the backup is recent, and no node lags", lambda: age() <= 3 and lagging() == [], 0.5)
+    last.kill()
+    target.rename(f"{target}.lost"), target.touch()
+    until(60, "only the dead node lags", lambda: ([n.do("SET", "a", 1) for _ in range(100)], lagging() == ["node 3"])[1], 0.5)
+    until(60, "the backup ages", lambda: age() >= 8, 0.5)
+    last.start()
+    until(60, "the node has caught up", lambda: lagging() == [], 0.5)
+    expect(age() >= 8, "the restart of a node has hidden the age")
 
 
 @long_scenario

@@ -4,12 +4,14 @@ import pathlib
 import re
 import subprocess
 import urllib.error
+import urllib.parse
 import urllib.request
 
 from harness import die_with_parent, free_ports, until
 from programs import tool
 
 ALERTS = pathlib.Path(__file__).parent / "../../deploy/alerts.yml"
+PANELS = {panel["title"]: panel for panel in json.loads(ALERTS.with_name("grafana.json").read_text())["panels"]}
 OUTAGE_ALERTS = {"node-down", "outage", "SynodClusterAbsent"}
 
 
@@ -48,6 +50,13 @@ class Prometheus:
 
     def execute(self, path):
         return json.loads(http(self.address, f"api/v1/{path}")[1])["data"]
+
+    def panel(self, title):
+        """Returns the present value of each line of a panel of the shipped dashboard, by its legend."""
+        [target] = PANELS[title]["targets"]
+        query = urllib.parse.quote(target["expr"].replace("$__rate_interval", "20s"))
+        return {re.sub(r"{{(\w+)}}", lambda label: line["metric"][label[1]], target["legendFormat"]): float(line["value"][1])
+                for line in self.execute(f"query?query={query}")["result"]}
 
     def firing(self):
         """An alert about a finding appears as the finding's id."""
