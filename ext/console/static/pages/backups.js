@@ -50,7 +50,7 @@ function timeline(report, info) {
       info.last_check_ms > 0 && mark("check", "Last check", info.last_check_ms)),
     h("div.ticks", null, TICKS.map((part) => h("time", null, moment(start + part * span))), h("time", null, "now")),
     h("ul.keys", null, [...new Set(all.map(({ kind }) => kind))].map((kind) => key(`period.${kind}.${KINDS[kind][0]}`, KINDS[kind][1])),
-      key("moment.full", "Full backup"), info.last_check_ms > 0 && key("moment.check", "Last check")));
+      key("moment.full", "Full backup"), info.last_check_ms > 0 && key("moment.check", "Last check of the newest restore point")));
 }
 
 // The times have the form that `synod restore --to` takes.
@@ -80,7 +80,7 @@ function stats(info) {
   const report = history.error ? null : history.value;
   const ago = (ms) => (report ? [duration(Math.max(report["now-ms"] - ms, 0)), muted(" ago")] : muted(moment(ms)));
   const newest = info.last_point_ms ? [seconds(info.last_point_age_seconds), muted(" ago")]
-    : muted(info.damaged ? "unusable" : info.state === "starting" ? "none yet" : "unknown");
+    : info.damaged ? h("strong.error", null, "Unusable") : muted(info.state === "starting" ? "none yet" : "unknown");
   return h("dl.card.stats", null,
     stat("Newest restore point", newest),
     stat("Oldest restore point", report?.ranges.length ? ago(report.ranges[0][0]) : "–"),
@@ -103,7 +103,7 @@ function problems(info) {
 
 const offCard = () => card("Backups are off", null, h("div.body", null,
   h("p", null, "Replication does not protect against FLUSHALL, a bug in an application or the loss of a site."),
-  h("p", null, "Give every node a ", h("code", null, "backup-target"), ", and restart them one at a time. The guide “Back up and restore” has the steps.")));
+  h("p", null, "Give every node a ", h("code", null, "backup-target"), ", and restart them one at a time (docs/how-to/back-up.md).")));
 
 function page(info) {
   const create = h("button", { onclick: createBackup }, "Take a full backup");

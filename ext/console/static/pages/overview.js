@@ -82,7 +82,7 @@ export default {
     status.value?.groups.length > 1
       ? h("div.columns.uneven", null, card("Slot ring", link("groups", "All groups"), show(status, ring)), eventCard())
       : eventCard(),
-    card("Nodes", link("nodes", `All ${status.value?.nodes.length ?? ""} nodes`), show(status, someNodes)),
+    card("Nodes", link("nodes", status.value?.nodes.length > NODES_MAX ? `All ${status.value.nodes.length} nodes` : "All nodes"), show(status, someNodes)),
     sites.value?.length > 0 && sitesCard(sites.value),
     status.value && problems().length === 0 && findingCard(),
   ],

@@ -1,15 +1,18 @@
-// Tests the console in Chromium against a real three-node cluster under light load. The steps share
-// the cluster, so they run in order and stop at the first failure.
+// Tests the console in Chromium against a real three-node cluster under light load, and then against
+// a single node with a backup. The steps share them, so they run in order and stop at the first failure.
 //
 // Usage: node browser.js SYNOD [SCREENSHOT_DIRECTORY]
 // The first screenshot, console.png, is the one in the README.
-// CONSOLE_TEST_PORT sets the first client port (default: 7391).
+// CONSOLE_TEST_PORT sets the first client port (default: 7391). CONSOLE_TEST_ONLY is a regular
+// expression that selects steps; some of them need earlier ones.
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
-import { mkdtempSync, rmSync } from "node:fs";
+import { randomBytes } from "node:crypto";
+import { mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { chromium } from "playwright-core";
+import { testKeyBrowser } from "./key_browser.js";
 
 const [synod, shots] = process.argv.slice(2);
 const port = Number(process.env.CONSOLE_TEST_PORT ?? 7391), origin = `http://127.0.0.1:${port + 1000}`;
@@ -18,14 +21,18 @@ const HOSTILE = "<img/src=x/onerror=alert(1)>";
 const run = (program, ...args) => execFileSync(program, args.map(String), { encoding: "utf8" }).trim();
 const cluster = (...args) => run(synod, "cluster", ...args, "--dir", dir);
 const redis = (...args) => run("redis-cli", "-p", port, ...args);
+const singlePort = port + 20, target = `${dir}/target`;
+const single = (...args) => run("redis-cli", "-p", singlePort, ...args);
+const singleCluster = (...args) => spawnSync(synod, ["cluster", ...args, "--dir", `${dir}/single`].map(String),
+  { env: { ...process.env, SYNOD_BACKUP_TARGET: target, SYNOD_BACKUP_LOG_LIMIT: "1mb" } });
 const problems = [];
-let page;
+let browser, page;
 
 const see = (selector, hasText) => page.locator(selector, { hasText }).first().waitFor();
 const press = (name) => page.getByRole("button", { name, exact: true }).click();
 const incident = (kind) => `[aria-label='Incidents'] tr:has(.badge:has-text('${kind}'))`;
 const FINDING = "[aria-label='Findings'] tbody tr";
-const PAGES = ["History", "Nodes", "Groups", "Activity", "Events", "Jobs", "Command", "Overview"];
+const PAGES = ["History", "Nodes", "Groups", "Storage", "Backups", "Activity", "Events", "Jobs", "Command", "Overview"];
 
 async function open(name) {
   await page.locator("nav").getByRole("link", { name }).click();
@@ -86,6 +93,14 @@ async function login(user, password) {
   await page.locator("[name=password]").fill(password);
   await page.keyboard.press("Enter");
 }
+
+// Returns the text of each cell of a table, by row.
+const cells = (label) => page.locator(`[aria-label='${label} table'] tbody tr`).evaluateAll((rows) =>
+  rows.map((row) => [...row.cells].map((cell) => cell.textContent)));
+
+// Lets `edit` change the real replies to the commands that contain `word`, as JSON text.
+const editReplies = (word, edit) => page.route("**/api/commands", async (route) => (route.request().postData().includes(`"${word}"`)
+  ? route.fulfill({ contentType: "application/json", body: edit(await (await route.fetch()).text()) }) : route.continue()));
 
 function startLoad() {
   const sockets = [];
@@ -187,6 +202,57 @@ const steps = {
     await see(`${SLOW} [data-key=eval] td:nth-child(3)`, /[1-9].* m?s$/);
     await see(`${SLOW} [data-key=eval] td:nth-child(5)`, "for i = 1, 3e6 do end");
     await shot("slow-log");
+  },
+  async "each command has its rate, errors and latency"() {
+    const failing = client(3, "SET text x"), loop = setInterval(() => failing.write("INCR text\r\n"), 50);
+    await open("Activity");
+    await eventually("GET runs eight times as often as SET, and each INCR fails", async () => {
+      const { GET, SET, INCR } = Object.fromEntries((await cells("Commands")).map((row) => [row[0], row]));
+      return INCR && INCR[1] === INCR[3] && GET[3] === "0" && Math.abs(GET[1] / SET[1] - 8) < 0.5 && /^[\d.]+ [µm]?s$/.test(SET[6]);
+    });
+    assert.doesNotMatch((await cells("Commands")).join(), /SYNOD GATHER/);
+    clearInterval(loop);
+    failing.destroy();
+  },
+  async "the polling of no page enters the slow log or scans keys"() {
+    redis("CONFIG", "SET", "slowlog-log-slower-than", 0);
+    await page.reload();
+    redis("SLOWLOG", "RESET");
+    for (const name of PAGES) await open(name);
+    const slow = JSON.parse(redis("--json", "SYNOD", "GATHER", "SLOW"))[1];
+    redis("CONFIG", "SET", "slowlog-log-slower-than", 10_000_000);
+    assert.deepEqual(slow.filter(({ slowest }) => slowest[5] === "console"), []);
+    assert(slow.some(({ command: name }) => name === "get"));
+  },
+  async "the storage page shows caches, and scans a small database whole"() {
+    redis("-n", 1, "MSET", "a:x:1", "1".repeat(2000), "a:y:1", "1".repeat(1000), `${HOSTILE}:1`, "1".repeat(4000), "plain", 1);
+    await page.reload();
+    await open("Storage");
+    await see("[aria-label='Storage table'] tr[data-key='3']", /\d [kMG]B.*None/);
+    await page.getByLabel("Database").selectOption("1");
+    await press("Measure");
+    await see("[aria-label='Space by key']", "4 of 4 keys in database 1");
+    assert.deepEqual((await cells("Largest keys")).map(([name]) => name), [`${HOSTILE}:1`, "a:x:1", "a:y:1", "plain"]);
+    assert.deepEqual((await cells("Prefixes")).map(([prefix, , keys]) => `${prefix} ${keys}`), [`${HOSTILE}: 1`, "a: 2", "No prefix 1"]);
+    await page.getByLabel("Group by").selectOption("2");
+    await see("[aria-label='Prefixes table'] tr", /a:y:.*1.0\d kB/);
+    assert.equal(await page.locator("#page img").count(), 0);
+    await shot("storage");
+    await open("Backups");
+    await see("#page", "Backups are off");
+  },
+  async "compaction debt, a damaged file and lost keys are shown"() {
+    const repair = { map: Object.entries({ group: 7, reason: "a bad block", "has-lost-keys": true, "lacks-source": false, from: 0 }) };
+    await editReplies("STORAGE", (text) => text.replace(/(pending_bytes",)0/, "$13000000000")
+      .replace(/(files_damaged",)0/, (_, name) => `${name}1`).replace('"repairs",[]', `"repairs",${JSON.stringify([repair])}`));
+    await open("Storage");
+    await see("[aria-label='Storage table'] tr", /1 damaged file.*3 GB, slows writes/);
+    await see("[aria-label='Repairs table'] tr", /group 7.*Unreadable keys.*synod repair.*A bad block/);
+    await shot("damage");
+    await page.unrouteAll({ behavior: "wait" });
+  },
+  async "redis-commander shows, edits and deletes each type in several groups"() {
+    await testKeyBrowser(browser, port + 1, port + 1030, dir);
   },
   async "a hot key and a blocked command on other nodes are shown with their cause"() {
     await open("Activity");
@@ -401,6 +467,17 @@ const steps = {
     cluster("start", 1);
     await see("#health", "All 3 nodes are up");
   },
+  async "a repair is shown until it ends"() {
+    await open("Storage");
+    for (const node of [2, 3]) cluster("pause", node);
+    redis("SYNOD", "REBUILD", 3);
+    await see("[aria-label='Repairs table'] tr", /Node 1 group 3.*An operator requested a rebuild/);
+    await see("[aria-label='Storage table'] tr[data-key='2']", /Down|No report/);
+    await shot("repair");
+    for (const node of [2, 3]) cluster("resume", node);
+    await see(".stats div", /Repairs and copies0/);
+    await see("#health", "All 3 nodes are up");
+  },
   async "a transfer and a drain run after confirmation"() {
     await open("Groups");
     await press("Transfer the leadership of group 5");
@@ -457,6 +534,74 @@ const steps = {
     await open("History");
     await see("[aria-label='Incidents'] .denied", "NOPERM");
   },
+  async "a single group gets no ring"() {
+    mkdirSync(target);
+    assert.equal(singleCluster("up", "--port", singlePort, "--nodes", 1, "--groups", 1).status, 0);
+    await page.goto("about:blank");
+    await page.goto(`http://127.0.0.1:${singlePort + 1000}`);
+    await see("[aria-label='Recent events'] li");
+    assert.equal(await page.locator(".ring").count(), 0);
+    await shot("single");
+  },
+  async "redis-commander shows, edits and deletes each type in a single group"() {
+    await testKeyBrowser(browser, singlePort, port + 1031, dir);
+  },
+  // The needle shares its slot with 20,000 keys, so that no sample finds it.
+  async "a sample of a large database has the true shares, and finds a single large key"() {
+    const sets = (count, name, size) => Array.from({ length: count }, (_, i) => `SET ${name}${i} ${"x".repeat(size)}\r\n`).join("");
+    execFileSync("redis-cli", ["-p", String(singlePort), "--pipe"],
+      { input: sets(60_000, "session:", 10) + sets(10_000, "page:", 500) + sets(20_000, "job:{queue}:", 10) + sets(1, "job:{queue}:needle", 50_000) });
+    await open("Storage");
+    await press("Measure");
+    await see("[aria-label='Space by key']", /Estimate From [\d,]+ of 90,001 keys/);
+    assert.equal((await cells("Largest keys"))[0][0], "job:{queue}:needle0");
+    const keys = Object.fromEntries((await cells("Prefixes")).map(([prefix, , count]) => [prefix, parseFloat(count.slice(2))]));
+    for (const [prefix, thousands] of [["session:", 60], ["page:", 10], ["job:", 20]])
+      assert(Math.abs(keys[prefix] / thousands - 1) < 0.05, JSON.stringify(keys));
+    await shot("estimate");
+  },
+  async "the backup's timeline shows a dead target, and then the gap that synod backup list has"() {
+    await open("Backups");
+    await see("[aria-label='Periods table'] tr", "Restorable");
+    await see(".stats div", /Last check.* ago/);
+    renameSync(target, `${target}.away`);
+    writeFileSync(target, "");
+    for (let i = 0; i < 14; i++) execFileSync("redis-cli", ["-p", String(singlePort), "-x", "SET", "filler"], { input: randomBytes(20e6) });
+    single("DEL", "filler");
+    await see("#page .banner", /The backup is failing.*Not a directory/);
+    await see("[aria-label='Periods table'] tr", /Not backed up yet.*continues/);
+    await shot("dead-target");
+    rmSync(target);
+    renameSync(`${target}.away`, target);
+    await eventually("restore points follow the gap", async () => (await cells("Periods")).map(([kind]) => kind.slice(1)).join() === "Restorable,Gap,Restorable");
+    const [{ ranges }] = JSON.parse(run(synod, "backup", "list", "--from", target, "--json")).clusters, shown = await cells("Periods");
+    assert.deepEqual([shown[2][1], shown[2][2], shown[0][1]].map(Date.parse), [ranges[0].from_ms, ranges[0].to_ms, ranges[1].from_ms]);
+    const [before, gap] = await Promise.all([0, 1].map((i) => page.locator(".periods .period").nth(i).boundingBox()));
+    assert(Math.abs(before.x + before.width - gap.x) < 2 && gap.width > 4);
+    await press("Take a full backup");
+    await press("Start the backup");
+    await see("[aria-label='Full backups']", "3 kept");
+    await shot("gap");
+  },
+  async "a restore point that has failed its check is not shown as restorable"() {
+    await editReplies("backup", (text) => text.replace("backup_damaged:0", "backup_damaged:1").replace(/(last_point_ms):\d+/, "$1:0"));
+    await see(".stats", /Newest restore pointUnusable.*Last checkFailed/);
+    await see("[aria-label='Periods table'] tbody tr:first-child", "Failed its check");
+    await shot("damaged-backup");
+    await page.unrouteAll({ behavior: "wait" });
+  },
+  async "a tenant's measurement names only its own keys"() {
+    single("ACL", "SETUSER", "tenant", "on", ">secret", "~page:*", "+@all");
+    await press("Log out");
+    await see("#login-error", "logged out");
+    await login("tenant", "secret");
+    await open("Storage");
+    await press("Measure");
+    await see("[aria-label='Space by key']", "The scan stopped after");
+    assert.deepEqual((await cells("Prefixes")).map(([prefix]) => prefix), ["page:"]);
+    assert.doesNotMatch(await page.locator("#page").textContent(), /needle|session:/);
+    await shot("tenant");
+  },
   async "there was no script error, policy violation or request to another host"() {
     assert.deepEqual(problems, []);
   },
@@ -473,7 +618,7 @@ function watch() {
   });
 }
 
-let browser, load;
+let load;
 try {
   cluster("up", "--port", port, "--groups", 16);
   load = startLoad();
@@ -487,6 +632,7 @@ try {
   watch();
   await page.goto(origin);
   for (const [name, step] of Object.entries(steps)) {
+    if (!name.match(process.env.CONSOLE_TEST_ONLY)) continue;
     await step();
     console.log(`ok ${name}`);
   }
@@ -496,6 +642,7 @@ try {
 } finally {
   clearInterval(load);
   await browser?.close();
+  singleCluster("down");
   cluster("down");
   rmSync(dir, { recursive: true });
 }
