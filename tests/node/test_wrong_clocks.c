@@ -208,6 +208,22 @@ TEST(a_restarted_node_does_not_lead_by_its_own_clock)
     cluster_deinit(&c);
 }
 
+/* Seed 102: a reply that is 200 ms late cannot show an error of 150 ms. */
+TEST(a_clock_is_measured_again_after_a_late_first_reply)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    restart_with_error(&c, 0, 150);
+    struct node *n = c.member[0].node;
+    while (!node_is_reachable(n, 2) || !node_is_reachable(n, 3))
+        world_run(c.w, world_now(c.w) + 10 * MICROSECOND, NULL);
+    for (uint32_t i = 1; i < 3; i++) world_pause(c.w, i, 1200 * MILLISECOND);
+    for (uint16_t id = 2; id <= 3; id++) node_peer(n, id)->clock = (struct peer_clock){0};
+    cluster_run(&c, 1203);
+    assert_in_range(clock_correction_ms(&n->clock, (int64_t)(n->now / MS)), 140, 160);
+    cluster_deinit(&c);
+}
+
 /* Restarts the whole cluster, and first only the minority that holds most replicas of one group.
  * Their clocks are `error_ms` ahead. That group has the hash tag c. */
 static void start_minority_first(struct cluster *c, uint32_t nodes, int64_t down_ms,

@@ -7,6 +7,7 @@
 #include "node/core/hosts.h"
 
 #define FIRST_INTERVAL (20 * MS)
+#define PRECISE_MS     40 /* a wider range is measured again at once if that seems to help */
 
 static int64_t boot_ms(const struct node *n)
 {
@@ -83,6 +84,11 @@ static int64_t read_ms(struct reader *r)
     return ms;
 }
 
+static int64_t width_ms(const struct peer_clock *c)
+{
+    return c->known ? c->range.high_ms - c->range.low_ms : INT64_MAX;
+}
+
 bool clock_sync_on_reply(struct peer *p, struct bytes payload)
 {
     struct node *n = p->node;
@@ -93,7 +99,12 @@ bool clock_sync_on_reply(struct peer *p, struct bytes payload)
     reading.confirmed = reader_u8(&r);
     if (r.bad || sent_at > n->now) return false;
     bool is_first = !p->clock.known;
+    int64_t old_width_ms = width_ms(&p->clock);
     clock_measure(&n->clock, &p->clock, reading, (int64_t)(sent_at / MS), boot_ms(n));
+    /* A peer that was still starting replies late. Until the next measurement, this node could lead
+     * with a clock that is wrong by that delay. */
+    if (width_ms(&p->clock) > PRECISE_MS && width_ms(&p->clock) < old_width_ms / 2)
+        clock_sync_request(p);
     /* A comparison sorts all clocks. The next round of STATE frames makes one in any case. */
     if (is_first || !node_has_many_peers(n)) compare_clocks(n);
     return true;
