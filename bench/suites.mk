@@ -43,5 +43,8 @@ $(BUILD)/metadata-servers: | $(BUILD)/build.ninja
 bench-analytics: program $(BUILD)/spark/engines.txt ## Measure TPC-H's Q6 in DuckDB, and with BEFORE in Dask and Spark (needs micromamba)
 	JAVA_HOME=$(SPARK)/lib/jvm $(SPARK)/bin/python bench/analytics --synod $(SYNOD) $(if $(BEFORE),--before $(BEFORE))
 
+bench-bloom: program $(BUILD)/redisbloom ## Measure the log and the CPU time of Bloom filters beside RedisBloom (needs micromamba)
+	$(BLOOM_ENV) /usr/bin/python3 bench/bloom $(SYNOD)
+
 bench-spark: program $(BUILD)/spark ## Compare the CPU time of a job with PySpark (needs micromamba)
 	JAVA_HOME=$(SPARK)/lib/jvm $(SPARK)/bin/python bench/spark --synod $(SYNOD)

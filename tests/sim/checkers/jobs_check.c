@@ -180,9 +180,15 @@ static bool is_document(const struct record *r)
     return bytes_equal(r->type, BYTES("ReJSON-RL"));
 }
 
+/* Jobs know the types of all extensions by one name. */
+static struct bytes type_in_job(const struct record *r)
+{
+    return bytes_equal(r->type, BYTES("MBbloom--")) ? BYTES("module") : r->type;
+}
+
 static struct bytes tables_key(const struct record *r)
 {
-    if (!is_document(r)) return r->type;
+    if (!is_document(r)) return type_in_job(r);
     switch (r->value.data[0]) {
     case '{':
     case '[': return BYTES("json table");
@@ -235,7 +241,7 @@ static void count_record(const struct jobs_plan *p, const struct record *r, stru
         if (is_bank(part) && part.size < r->key.size) (void)jobs_rows_add(rows, r->key, r->value);
         break;
     default:
-        count_in(rows, r->type, 1);
+        count_in(rows, type_in_job(r), 1);
         count_in(rows, bytes_of(r->key.data, 1), (int64_t)r->key.size);
     }
 }

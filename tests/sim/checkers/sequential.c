@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "job/restore_worker.h"
 #include "rdb/read.h"
+#include "redis/types/value_type.h"
 #include "redis/command/scan_txn.h"
 #include "redis/encoding/fields.h"
 #include "redis/encoding/object.h"
@@ -299,6 +300,14 @@ uint64_t sequential_digest(struct bytes dump)
     return hash64(dump, 0) | 1;
 }
 
+/* Returns the text that a feed has as the value of an extension's type. */
+static struct bytes description_of(struct view *v, const struct object *o, struct buf *storage)
+{
+    value_type_of(o->type)->put_items(v, o, &(struct value_items){storage, SIZE_MAX});
+    struct reader r = reader_of(buf_bytes(storage));
+    return reader_blob(&r);
+}
+
 uint64_t sequential_outline(struct bytes type, struct bytes string)
 {
     if (bytes_equal(type, BYTES("none"))) return 0;
@@ -338,6 +347,7 @@ struct key_state sequential_key_state(struct sequential *m, uint8_t db, struct b
         payload.size -= payload.size < DUMP_FOOTER_BYTES ? 0 : DUMP_FOOTER_BYTES;
         if (o.type == OBJECT_STRING) value = read_key(&v, "get", key, &string);
         if (o.type == OBJECT_JSON) value = read_key(&v, "json.get", key, &string);
+        if (object_type_is_extension(o.type)) value = description_of(&v, &o, &string);
         state.digest = sequential_digest(payload);
         state.outline = sequential_outline(read_key(&v, "type", key, &type), value);
         if (dump) buf_append_bytes(dump, payload);

@@ -164,7 +164,7 @@ static void take_columns(struct general_copies *w, struct bytes raw)
                  r->columns.type, r->id);
     w->h->s->result->cover.general_column_rows += r->columns.rows;
     column_check_begin(&r->columns, r->columns.type + 1, r->sent);
-    if (r->columns.type == OBJECT_TYPES) r->step = SNAPSHOT_DROP;
+    if (object_type_is_extension(r->columns.type)) r->step = SNAPSHOT_DROP;
 }
 
 /* The pause leaves room for the snapshots of other workloads, because freezes are rationed. */
