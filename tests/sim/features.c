@@ -32,11 +32,11 @@ static const struct {
     [SIM_WITH_FOLLOW] = {"follow", 6, MODE(FOLLOW), FOCUSED | MODE(WIDE) | MODE(ERASURE)},
     [SIM_WITH_JOBS] = {"jobs", 3, 0, FOCUSED | MODE(ERASURE)},
     [SIM_WITH_SNAPSHOTS] = {"snapshots", 2, 0, MODE(FOLLOW) | MODE(FEEDS)},
-    [SIM_WITH_LAYOUT] = {"layout", 6, 0, MODE(RESHAPE) | MODE(WIDE)},
+    [SIM_WITH_LAYOUT] = {"layout", 6, MODE(LAYOUT), MODE(RESHAPE) | MODE(WIDE)},
     [SIM_WITH_RESHAPE] = {"reshape", 6, MODE(RESHAPE), RESTRICTED | MODE(REPLACE) | MODE(WIDE)},
     [SIM_WITH_ELASTIC] = {"elastic", 2,
                           MODE(ELASTIC) | MODE(RESHAPE) | MODE(REPLACE) | MODE(FOLLOW) |
-                              MODE(WIDE) | MODE(ERASURE),
+                              MODE(WIDE) | MODE(ERASURE) | MODE(LAYOUT),
                           RESTRICTED},
     [SIM_WITH_UPGRADE] = {"upgrade", 6, 0, RESTRICTED | MODE(WIDE)},
     [SIM_WITH_PROFILES] = {"profiles", 3, 0, 0},

@@ -71,9 +71,9 @@
 #define TICKS_PER_FEATURE 1500
 
 const char *const sim_mode_names[SIM_EXTENSION] = {
-    "swarm",   "calm",    "crashes", "network", "disks",  "clocks",  "elastic",
-    "batches", "reshape", "replace", "backup",  "follow", "feed",    "general",
-    "large",   "regions", "standby", "wide",    "lanes",  "erasure", "failover"};
+    "swarm",   "calm",    "crashes", "network", "disks",    "clocks",  "elastic", "batches",
+    "reshape", "replace", "backup",  "follow",  "feed",     "general", "large",   "regions",
+    "standby", "wide",    "lanes",   "erasure", "failover", "layout"};
 
 const char *sim_class_name(enum sim_class class)
 {

@@ -78,6 +78,7 @@ enum sim_mode {
     SIM_ERASURE,
     /* like SIM_SWARM, but only one node has faults at a time (checkers/failover.h) */
     SIM_FAILOVER,
+    SIM_LAYOUT, /* like SIM_ELASTIC, and always with SIM_WITH_LAYOUT */
     /* like SIM_GENERAL, but every run is short and has the feature of sim_options.extension */
     SIM_EXTENSION,
 };

@@ -941,6 +941,11 @@ struct nemesis *nemesis_new(struct sim *s)
             has = replaces || (has && draw(n, 0, 1));
             if (replaces) mean /= 6;
         }
+        if (s->options.mode == SIM_LAYOUT) {
+            bool splits = f == FAULT_JOIN || kinds[f].family == FAMILY_LAYOUT;
+            has = splits || (has && draw(n, 0, 1));
+            if (f == FAULT_JOIN) mean /= 4;
+        }
         /* Recovery takes longer over distance, so the faults of single nodes are rarer. */
         if (kinds[f].family == FAMILY_ZONES)
             has &= s->regions != NULL;

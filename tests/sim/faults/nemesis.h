@@ -142,6 +142,7 @@ struct nemesis {
     struct batch_aim aim;
     bool aims_at_freeze; /* a fault hits the next leader that freezes for a snapshot (aimed.c) */
     struct rare_states rare;
+    bool adds_load;       /* pressure.c */
     struct member *focus; /* if not NULL, the victim of the fault that is being injected */
     struct lasting_outage outage;
     struct copy *copies; /* SIM_COPY_HOSTS of them, or NULL (copies.c) */

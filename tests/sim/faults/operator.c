@@ -238,7 +238,8 @@ static void send_setting(struct operator* o)
 static void send_layout(struct operator* o)
 {
     const struct node *map = members_newest_map(o->s);
-    if ((map && !map->ring.layout.automatic) || o->s->groups >= SIM_GROUPS_MAX / 4)
+    if ((map && !map->ring.layout.automatic) || o->s->groups >= SIM_GROUPS_MAX / 4 ||
+        (o->s->options.mode == SIM_LAYOUT && draw(o, 0, 3)))
         send_command(o, "SYNOD SET groups auto");
     else if (draw(o, 0, 1))
         send_command(o, "SYNOD SET split-busy-percent 1");

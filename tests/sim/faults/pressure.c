@@ -1,6 +1,8 @@
 /* Makes a cluster split its groups for load and for space (ring/layout.h). The workloads are far
  * too small for that, so these faults change what a node measures. */
+#include "node/core/core.h"
 #include "node/core/traffic.h"
+#include "ring/slot.h"
 #include "sim/faults/nemesis.h"
 
 #define STEP                  (10 * MILLISECOND)
@@ -12,17 +14,24 @@ static void add_load(struct task *t)
 {
     struct sim *s = t->n->s;
     const struct member *m = &s->member[t->a];
-    if (s->faults_ended || !t->b || m->state != MEMBER_UP) return;
+    t->n->adds_load = !s->faults_ended && t->b && m->state == MEMBER_UP;
+    if (!t->n->adds_load) return;
+    struct slot_samples *samples = &m->node->command_stats.slots;
+    for (samples->count = 0; samples->count < SLOT_SAMPLES_MAX; samples->count++)
+        samples->slot[samples->count] = (uint16_t)draw(t->n, 0, SLOT_COUNT - 1);
     world_cpu(s->w, m->host)->extra_ns += STEP;
     m->node->command_stats.traffic->count[LAYOUT_KEYED] += COMMANDS_PER_STEP;
     nemesis_after(t->n, STEP, add_load, t->a, t->b - 1, 0);
 }
 
-/* A leader seems to use a whole core for commands on single keys. */
+/* A leader seems to use a whole core for commands on single keys. The others must stay idle,
+ * or a split would not help. */
 void inject_load(struct nemesis *n)
 {
     const struct member *m = nemesis_leader(n);
-    if (m) nemesis_after(n, 0, add_load, m->host, (uint32_t)draw(n, 100, 500), 0);
+    if (!m || n->adds_load) return;
+    n->adds_load = true;
+    nemesis_after(n, 0, add_load, m->host, (uint32_t)draw(n, 100, 500), 0);
 }
 
 static void shortage_ends(struct task *t)

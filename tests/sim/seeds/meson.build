@@ -31,7 +31,7 @@ sim_runs += {'100 seeds': [['verify'], '--seed 1000 --seeds 100 --require ' + ',
 
 # A sanitized seed has a process of its own, because the workers of --seeds exit without a leak check.
 sim_modes += ['calm', 'crashes', 'network', 'disks', 'clocks', 'elastic', 'batches', 'reshape', 'replace', 'backup', 'follow', 'feed',
-  'general', 'large', 'regions', 'standby', 'lanes', 'erasure', 'failover']
+  'general', 'large', 'regions', 'standby', 'lanes', 'erasure', 'failover', 'layout']
 foreach mode : sim_modes
   sim_runs += {
     'mode ' + mode: [['verify'], f'--mode @mode@ --seed 1100 --seeds 3'],
