@@ -214,19 +214,8 @@ const steps = {
     clearInterval(loop);
     failing.destroy();
   },
-  async "the polling of no page enters the slow log or scans keys"() {
-    redis("CONFIG", "SET", "slowlog-log-slower-than", 0);
-    await page.reload();
-    redis("SLOWLOG", "RESET");
-    for (const name of PAGES) await open(name);
-    const slow = JSON.parse(redis("--json", "SYNOD", "GATHER", "SLOW"))[1];
-    redis("CONFIG", "SET", "slowlog-log-slower-than", 10_000_000);
-    assert.deepEqual(slow.filter(({ slowest }) => slowest[5] === "console"), []);
-    assert(slow.some(({ command: name }) => name === "get"));
-  },
   async "the storage page shows caches, and scans a small database whole"() {
     redis("-n", 1, "MSET", "a:x:1", "1".repeat(2000), "a:y:1", "1".repeat(1000), `${HOSTILE}:1`, "1".repeat(4000), "plain", 1);
-    await page.reload();
     await open("Storage");
     await see("[aria-label='Storage table'] tr[data-key='3']", /\d [kMG]B.*None/);
     await page.getByLabel("Database").selectOption("1");
@@ -250,6 +239,15 @@ const steps = {
     await see("[aria-label='Repairs table'] tr", /group 7.*Unreadable keys.*synod repair.*A bad block/);
     await shot("damage");
     await page.unrouteAll({ behavior: "wait" });
+  },
+  async "the polling of no page enters the slow log or scans keys"() {
+    redis("CONFIG", "SET", "slowlog-log-slower-than", 0);
+    redis("SLOWLOG", "RESET");
+    for (const name of PAGES) await open(name);
+    const slow = JSON.parse(redis("--json", "SYNOD", "GATHER", "SLOW"))[1];
+    redis("CONFIG", "SET", "slowlog-log-slower-than", 10_000_000);
+    assert.deepEqual(slow.filter(({ slowest }) => slowest[5] === "console"), []);
+    assert(slow.some(({ command: name }) => name === "get"));
   },
   async "redis-commander shows, edits and deletes each type in several groups"() {
     await testKeyBrowser(browser, port + 1, port + 1030, dir);
