@@ -10,7 +10,7 @@ console_files = files(
   'static/pages/command.js', 'static/pages/events.js', 'static/pages/groups.js', 'static/pages/history.js',
   'static/pages/jobs.js', 'static/pages/node.js', 'static/pages/storage.js',
   'static/pages/nodes.js', 'static/pages/overview.js', 'static/poll.js', 'static/resp_text.js',
-  'static/ring.js', 'static/route.js', 'static/space.js', 'static/survey.js',
+  'static/ring.js', 'static/route.js', 'static/survey.js', 'static/survey_cards.js',
   'static/timeline.js', 'static/users.js', 'static/vendor/uplot.LICENSE', 'static/vendor/uplot.css',
   'static/vendor/uplot.js', 'static/widgets.js')
 console_table = custom_target('console_table', input: console_files, output: 'asset_table.c',

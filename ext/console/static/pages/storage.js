@@ -2,7 +2,7 @@ import { sum } from "../cluster.js";
 import { h } from "../dom.js";
 import { bytes, capitalize, compact, count, duration, percent, plural, visible } from "../format.js";
 import { reportChanges, status } from "../poll.js";
-import { spaceCards, spaceSources } from "../space.js";
+import { surveyCards, surveySources } from "../survey_cards.js";
 import { badge, card, coverage, meter, muted, nodeLink, nodeName, show, stat, table } from "../widgets.js";
 
 const REPAIRS_MAX = 25;
@@ -83,14 +83,14 @@ function repairCard(repairs) {
 export default {
   title: "Storage",
   icon: "M4 6c0-4 16-4 16 0s-16 4-16 0v12c0 4 16 4 16 0V6M4 12c0 4 16 4 16 0",
-  sources: () => [storage, ...spaceSources()],
+  sources: () => [storage, ...surveySources()],
   render(refresh) {
     const repairs = repairsOf(storage.value?.nodes ?? []);
     return [
       storage.value && stats(storage.value),
       repairs.length > 0 && repairCard(repairs),
       card("Disks and caches", "Hits and waits over the last 10 s", show(storage, nodeTable)),
-      spaceCards(refresh),
+      surveyCards(refresh),
     ];
   },
 };

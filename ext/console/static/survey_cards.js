@@ -15,7 +15,7 @@ const view = { db: 0, depth: 1, running: false, error: null, result: null };
 const databases = new Source(fetchDatabases);
 
 // Each node visits all its slots for this report, so it is polled less often.
-export const spaceSources = () => (Date.now() - databases.updatedMs < REFRESH_MS ? [] : [databases]);
+export const surveySources = () => (Date.now() - databases.updatedMs < REFRESH_MS ? [] : [databases]);
 
 async function measure(refresh) {
   if (view.running) return;
@@ -85,7 +85,7 @@ function largestCard({ largest, unseenBytesMax }) {
     `Keys of up to ${bytes(unseenBytesMax)} may be missing here. A full SCAN with MINSIZE finds them.`));
 }
 
-export const spaceCards = (refresh) => [
+export const surveyCards = (refresh) => [
   card("Space by key", "One replica, before compression",
     show(databases, (all) => h("div.toolbar", null, h("label", null, "Database", databaseField(all)),
       h("button.primary", { onclick: () => measure(refresh) }, "Measure"), h("p.muted", { role: "status" }, progress()))),
