@@ -42,6 +42,8 @@ bool group_search_discount_stale(struct group_search *g);
 
 /* Passes all matches to the command, or counts them in search.unvisited. */
 bool group_search_visit_matches(struct group_search *g);
+/* The same if only the page of the best scores is needed. */
+bool group_search_visit_best(struct group_search *g);
 /* Fills and seals `out` with the matches that have stored rows. Also returns false if they are a
  * large part of the index, so that a list of them saves no time. */
 bool group_search_list_matches(struct group_search *g, struct doc_set *out);

@@ -153,12 +153,14 @@ static bool parse_filter_option(struct hybrid *h)
            search_fail(h->search, "ERR POLICY must be ADHOC or BATCHES");
 }
 
-/* Clients send the filter without a count, which Redis 8.6 has added. */
+/* The documented syntax has a count, but clients send the filter without one. */
 static bool parse_filter(struct hybrid *h)
 {
     const struct cmd_args *a = &h->search->args;
     bool is_counted = h->at < a->count && bytes_to_i64(a->v[h->at], &(int64_t){0});
-    return is_counted ? parse_counted(h, "FILTER", parse_filter_option) : parse_filter_option(h);
+    if (!(is_counted ? parse_counted(h, "FILTER", parse_filter_option) : parse_filter_option(h)))
+        return false;
+    return h->filter.size || search_fail(h->search, "ERR the FILTER of VSIM needs a query");
 }
 
 static bool parse_vsim(struct hybrid *h)
@@ -209,7 +211,7 @@ static bool parse_combine(struct hybrid *h)
 
 /* ---- subqueries ---- */
 
-/* Redis 8.4 also accepts the vector itself, whose first byte may be a $. */
+/* Older clients send the vector itself, whose first byte may be a $. */
 static bool find_vector(struct hybrid *h, struct bytes *blob)
 {
     struct search *s = h->search;

@@ -303,6 +303,7 @@ static bool rank_subqueries(struct coordinator *c, struct coordinator *sub,
         return search_fail(&c->run.search, "ERR SEARCH cannot have a KNN clause; use VSIM for it");
     bool done = count_documents(sub);
     c->slots_pending = sub->slots_pending;
+    sub->run.request.flags |= SEARCH_OMITS_TOTAL;
     for (uint32_t i = 0; done && i < count; i++)
         done = collect_hits(&sub[i], &sub[i].hits) &&
                ft_search_rank(&sub[i].run.search, sub[i].run.state, &ranking[i]);

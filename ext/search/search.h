@@ -77,8 +77,8 @@ struct search {
     bool has_contents, defers_contents;
 
     /* At the coordinator, `parse` may set the arguments of FT.SEARCH commands without contents.
-     * They read the same state as the command, which must have `combine`. Only the first may need
-     * scores, and only the others may have a KNN clause. */
+     * They read the same state as the command, which must have `combine`. The first is ordered by
+     * its scores, and the others must need no scores. */
     struct cmd_args subquery[SEARCH_SUBQUERIES_MAX];
     uint32_t subquery_count;
 };

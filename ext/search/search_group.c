@@ -326,7 +326,9 @@ static void answer_search(struct group_search *g, struct buf *answer)
     if (!r->ops || g->rows.counts.slots_pending) return (void)search_fail_malformed(&r->search);
     if (!decode_statistics(g) || !restrict_to_given_keys(g) || !find_ranges(g)) return;
     if (r->query.knn) return answer_nearest(g, answer);
-    if (group_search_visit_matches(g)) (void)r->ops->flush(&r->search, r->state, answer);
+    bool omits_total = r->request.flags & SEARCH_OMITS_TOTAL;
+    if (omits_total ? group_search_visit_best(g) : group_search_visit_matches(g))
+        (void)r->ops->flush(&r->search, r->state, answer);
 }
 
 static void answer_request(struct view *v, enum scatter_kind kind, bool overlay,

@@ -22,7 +22,8 @@ enum search_flag {
     SEARCH_RELOADS = 1 << 1,         /* only the keys in `reloaded` can match */
     /* The scores only order the hits, so a group reports whether it has at most one. */
     SEARCH_MAY_SKIP_WORDS = 1 << 2,
-    SEARCH_UNWEIGHTED = 1 << 3, /* only the totals are needed, not the counts of the words */
+    SEARCH_UNWEIGHTED = 1 << 3,  /* only the totals are needed, not the counts of the words */
+    SEARCH_OMITS_TOTAL = 1 << 4, /* only the page is needed, in the order of the scores */
 };
 #define SEARCH_SEVERAL 2
 

@@ -392,6 +392,37 @@ bool group_search_visit_matches(struct group_search *g)
     return continues(&t);
 }
 
+static uint32_t count_scored_words(const struct query_node *n)
+{
+    uint32_t count = n->kind == QUERY_WORD && n->index != QUERY_UNSCORED;
+    for (const struct query_node *c = n->child; c; c = c->next) count += count_scored_words(c);
+    return count;
+}
+
+/* Returns the clause ~x of a query such as `~x filter`, if only x can add to a score. */
+static struct query_node *optional_text(const struct query *q)
+{
+    struct query_node *n = q->root;
+    if (q->vector_count || !q->word_count) return NULL;
+    if (n->kind == QUERY_AND && n->slop == QUERY_ANY_SLOP && !n->in_order)
+        for (n = n->child; n && n->kind != QUERY_OPTIONAL;) n = n->next;
+    return n && n->kind == QUERY_OPTIONAL && count_scored_words(n) == q->word_count ? n : NULL;
+}
+
+/* redisvl makes its text optional, which would need a scan. The documents without the text have the
+ * score 0, so they are needed only if the others do not fill the page. */
+bool group_search_visit_best(struct group_search *g)
+{
+    struct query_node *text = g->matcher.idf ? optional_text(&g->run.query) : NULL;
+    struct visit t = {g, &g->postings, &g->run.search};
+    if (!text) return group_search_visit_matches(g);
+    text->kind = QUERY_OR;
+    if (!group_search_visit_matches(g)) return false;
+    text->kind = QUERY_NOT;
+    g->run.query.root->plan.rarest = NULL; /* a negation cannot drive a plan */
+    return may_keep(&t, BYTES(""), 0, BYTES("")) ? group_search_visit_matches(g) : continues(&t);
+}
+
 bool group_search_list_matches(struct group_search *g, struct doc_set *out)
 {
     struct visit t = {g, &g->postings, &g->run.search, out};

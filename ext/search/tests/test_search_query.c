@@ -805,6 +805,40 @@ TEST(the_text_score_of_a_hybrid_search_is_that_of_ft_search)
     pair_close(p);
 }
 
+/* The word w0 is in most documents, and w39 in fewer than the window. */
+TEST(an_optional_text_ranks_as_in_ft_search_and_needs_no_scan_if_it_fills_the_window, CI)
+{
+    static const char *const filters[] = {"", "@n:[0 5]", "-@n:[0 5]", "w3", "-w1"};
+    const char *options = "VSIM @v aaaa COMBINE RRF 2 WINDOW 30 LOAD 1 @__key LIMIT 0 30";
+    struct pair *p = pair_open();
+    EXPECT("FT.CREATE ix SCHEMA t TEXT n NUMERIC v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 "
+           "DISTANCE_METRIC L2",
+           "OK");
+    EXPECT("EVAL \"math.randomseed(1) for i = 1, 3000 do local w = {} for k = 1, 2 do "
+           "w[k] = 'w' .. math.floor(40 * math.random() ^ 12) end "
+           "redis.call('HSET', 'k' .. i, 't', table.concat(w, ' '), 'n', i % 20) end return 1\" 0",
+           "1");
+    pass_time(p, 3000);
+    for (int i = 0; i < 40; i++) {
+        const char *filter = filters[i % 5];
+        const char *keys = strchr(
+            run(p, "FT.SEARCH ix '~(w%d|w39) %s' NOCONTENT LIMIT 0 30 DIALECT 2", i, filter), ' ');
+        buf_clear(&p->line);
+        for (const char *at = keys; *at; at++)
+            *at == ' ' ? buf_printf(&p->line, " __key ") : buf_u8(&p->line, (uint8_t)*at);
+        buf_u8(&p->line, 0);
+        expect_error(run(p, "FT.HYBRID ix SEARCH '~(w%d|w39) %s' %s", i, filter, options),
+                     (char *)p->line.data);
+    }
+    const char *lines[] = {"FT.HYBRID ix SEARCH ~w9 VSIM @v aaaa TIMEOUT 1",
+                           "FT.SEARCH ix ~w9 TIMEOUT 1"};
+    for (int i = 0; i < 2; i++) {
+        client_sendf(p->client[0], "%s", lines[i]);
+        assert_int_equal(client_reply(p->client[0], &p->reply).data[0], i ? '-' : '*');
+    }
+    pair_close(p);
+}
+
 TEST(the_steps_of_a_hybrid_search_see_all_documents_of_both_rankings)
 {
     struct pair *p = pair_open();
@@ -847,6 +881,7 @@ TEST(errors_of_a_hybrid_search_name_the_clause)
     FAILS(HYBRID("VSIM @v $q KNN 1 K 3"), "count after KNN");
     FAILS(HYBRID("VSIM @v $q KNN 2 K 0"), "K must be positive");
     FAILS(HYBRID("VSIM @v $q RANGE 2 EPSILON 1"), "needs RADIUS");
+    FAILS(HYBRID("VSIM @v $q FILTER ''"), "needs a query");
     FAILS(HYBRID("VSIM @v $q FILTER @nope:{x}"), "Unknown field 'nope'");
     FAILS(HYBRID("VSIM @v $q COMBINE LINEAR 2 ALPHA 1"), "both ALPHA and BETA");
     FAILS(HYBRID("VSIM @v $q COMBINE RRF 2 ALPHA 1"), "'ALPHA' of RRF");

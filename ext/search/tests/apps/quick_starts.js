@@ -170,11 +170,12 @@ async function redisOm() {
 async function nodeRedis() {
   const client = await connect((await import("redis6")).createClient);
   await client.ft.create("users", { "$.team": { type: "TAG", AS: "team" }, "$.name": { type: "TEXT", AS: "name" },
-    "$.age": { type: "NUMERIC", AS: "age" } }, { ON: "JSON", PREFIX: "user:" });
+    "$.age": { type: "NUMERIC", AS: "age" },
+    "$.v": { type: "VECTOR", AS: "v", ALGORITHM: "FLAT", TYPE: "FLOAT32", DIM: 1, DISTANCE_METRIC: "L2" } }, { ON: "JSON", PREFIX: "user:" });
   return {
     async round(team) {
       await client.json.set(`user:${team}:1`, "$", { team, name: "Ada Lovelace", age: 35 });
-      await client.multi().json.set(`user:${team}:2`, "$", { team, name: "Alan Turing", age: 41 })
+      await client.multi().json.set(`user:${team}:2`, "$", { team, name: "Alan Turing", age: 41, v: [3] })
         .json.numIncrBy(`user:${team}:1`, "$.age", 1).exec();
     },
     async check(team) {
@@ -183,6 +184,10 @@ async function nodeRedis() {
       const { results } = await client.ft.aggregate("users", `@team:{${team}}`,
         { STEPS: [{ type: "GROUPBY", REDUCE: [{ type: "SUM", property: "@age", AS: "years" }] }] });
       assert.equal(results[0].years, "77");
+      const hybrid = await client.ft.hybrid("users", { SEARCH: { query: `@team:{${team}} ada` },
+        VSIM: { field: "@v", vector: "$q", FILTER: `@team:{${team}}` }, LOAD: "@age", PARAMS: { q: Buffer.alloc(4) },
+        COMBINE: { method: { type: "RRF", CONSTANT: 1 }, YIELD_SCORE_AS: "score" } });
+      assert.deepEqual(hybrid.results, [{ age: "36", score: "0.5" }, { age: "41", score: "0.5" }]);
     },
   };
 }

@@ -9,7 +9,7 @@ import traceback
 
 import numpy
 from redisvl.index import SearchIndex
-from redisvl.query import CountQuery, FilterQuery, TextQuery, VectorQuery, VectorRangeQuery
+from redisvl.query import CountQuery, FilterQuery, HybridQuery, TextQuery, VectorQuery, VectorRangeQuery
 from redisvl.query.filter import Geo, GeoRadius, Num, Tag, Text
 
 URL = f"redis://127.0.0.1:{sys.argv[1]}"
@@ -52,6 +52,8 @@ def check(index, team):
     expect(FilterQuery(mine & (Text("job") % "engine*"), ["user"]), ["john"])
     expect(FilterQuery(mine & (Geo("office") == GeoRadius(-122.4, 37.7, 100, "km")), ["user"], sort_by="age"), ["john", "mary"])
     expect(TextQuery("doctors", "job", filter_expression=mine, return_fields=["user"], stopwords=None), ["mary"])
+    expect(HybridQuery("dentists", "job", [0.1, 0.2, 0.5], "embedding", filter_expression=mine, combination_method="LINEAR",
+                       linear_alpha=0.99, return_fields=["user"], stopwords=None), ["joe", "mary", "john"])
     assert index.query(CountQuery(mine & (Tag("user") != "joe"))) == 2
 
 

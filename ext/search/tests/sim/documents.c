@@ -190,23 +190,24 @@ static void put_term(struct builder *b, struct scan_term *t, bool may_be_near)
     }
 }
 
-static void put_clauses(struct builder *b)
+static void put_clauses(struct builder *b, bool are_optional)
 {
     struct scan_query *q = &b->query;
     q->clauses = below(b, SCAN_TERMS + 1), q->terms = 1 + below(b, SCAN_TERMS);
-    put(b, " %s", q->clauses ? "(" : "*");
+    put(b, " %s", !q->clauses ? "*" : are_optional ? "~(" : "(");
     for (uint32_t c = 0; c < q->clauses; c++) {
         for (uint32_t t = 0; t < q->terms; t++)
             put(b, t ? "\t" : c ? "|(" : "("), put_term(b, &q->term[c][t], !q->neighbours);
         put(b, c + 1 < q->clauses ? ")" : "))");
     }
+    if (are_optional) q->clauses = 0;
 }
 
 static void put_query(struct builder *b)
 {
     struct scan_query *q = &b->query;
     q->neighbours = below(b, 4) ? 0 : 1 + below(b, 5);
-    put(b, " %s", q->index), put_clauses(b);
+    put(b, " %s", q->index), put_clauses(b, false);
     if (q->neighbours) put(b, "=>[KNN\t%u\t@v\t$q\tAS\td]", q->neighbours);
 }
 
@@ -215,7 +216,7 @@ static void put_hybrid(struct builder *b)
     struct scan_query *q = &b->query;
     q->kind = SCAN_HYBRID, q->neighbours = 1 + below(b, 5);
     q->filters_neighbours = below(b, 2), q->is_linear = below(b, 2);
-    put(b, "ft.hybrid %s SEARCH", q->index), put_clauses(b);
+    put(b, "ft.hybrid %s SEARCH", q->index), put_clauses(b, !below(b, 3));
     const struct buf *text = &b->word[b->words - 1];
     put(b, " YIELD_SCORE_AS text VSIM @v $q KNN 2 K %u", q->neighbours);
     if (q->filters_neighbours)
