@@ -11,7 +11,7 @@ static const struct info_field fields[] = {
      .metric = "synod_oidc_keys"},
     {"oidc_fetches", INFO_COUNTER, INFO_NO_UNIT, "Attempts to fetch an issuer's keys.",
      .metric = "synod_oidc_fetches_total"},
-    {"oidc_fetch_failures", INFO_COUNTER, INFO_NO_UNIT, "Those that failed.",
+    {"oidc_fetch_failures", INFO_COUNTER, INFO_NO_UNIT, "Failed attempts to fetch the keys.",
      .metric = "synod_oidc_fetch_failures_total"},
     {"oidc_logins", INFO_COUNTER, INFO_NO_UNIT, "Accepted tokens.",
      .metric = "synod_oidc_logins_total"},

@@ -2,14 +2,17 @@
 #include "base/array.h"
 #include "base/mem.h"
 
+#include <cjose/base64.h>
 #include <cjose/jws.h>
 #include <openssl/err.h>
+#include <stdlib.h>
 
 /* In characters of base64url. The upper limits bound the cost of a check. */
 #define MODULUS_SIZE_MIN  342 /* 2048 bits (RFC 7518, section 3.3) */
 #define MODULUS_SIZE_MAX  684 /* 4096 bits, and a leading zero */
 #define EXPONENT_SIZE_MAX 6
-#define CURVE_SIZE_MAX    88
+
+#define COORDINATE_BYTES_MAX 66
 
 #define TRIES_MAX 3 /* keys for one token, which matters if it has no `kid` */
 
@@ -40,6 +43,24 @@ static bool copy_number(json_t *to, const json_t *from, const char *name, size_t
            !json_object_set_new(to, name, json_stringn((const char *)text.data, text.size));
 }
 
+/* Restores the leading zeros that some issuers omit (findings/pyjwt-shortens-ec-coordinates.sh). */
+static bool copy_coordinate(json_t *to, const json_t *from, const char *name)
+{
+    const char *curve = token_string(from, "crv");
+    size_t full = !strcmp(curve, "P-256") ? 32 : !strcmp(curve, "P-384") ? 48 : 66, size;
+    uint8_t padded[COORDINATE_BYTES_MAX] = {0}, *number;
+    char *text;
+    if (!copy_number(to, from, name, 2, (4 * full + 2) / 3)) return false;
+    const char *given = token_string(to, name);
+    if (!cjose_base64url_decode(given, strlen(given), &number, &size, NULL)) return false;
+    memcpy(padded + full - size, number, size);
+    free(number);
+    if (!cjose_base64url_encode(padded, full, &text, &size, NULL)) return false;
+    json_object_set_new(to, name, json_stringn(text, size));
+    free(text);
+    return true;
+}
+
 static void copy_text(json_t *to, const json_t *from, const char *name)
 {
     if (*token_string(from, name)) json_object_set(to, name, json_object_get(from, name));
@@ -57,8 +78,8 @@ static bool copy_key(json_t *to, const json_t *from)
         return copy_number(to, from, "n", MODULUS_SIZE_MIN, MODULUS_SIZE_MAX) &&
                copy_number(to, from, "e", 2, EXPONENT_SIZE_MAX);
     copy_text(to, from, "crv");
-    return strcmp(type, "EC") == 0 && copy_number(to, from, "x", 2, CURVE_SIZE_MAX) &&
-           copy_number(to, from, "y", 2, CURVE_SIZE_MAX);
+    return strcmp(type, "EC") == 0 && copy_coordinate(to, from, "x") &&
+           copy_coordinate(to, from, "y");
 }
 
 struct key_set *key_set_new(const json_t *document)
@@ -111,7 +132,7 @@ static bool has_signed(const cjose_jwk_t *key, const struct token *t)
     cjose_jws_t *jws = cjose_jws_import((const char *)t->text.data, t->text.size, NULL);
     bool has = jws && cjose_jws_verify(jws, key, NULL);
     cjose_jws_release(jws);
-    ERR_clear_error(); /* or the next TLS call of this thread would seem to fail */
+    ERR_clear_error(); /* findings/cjose-leaves-openssl-errors.sh */
     return has;
 }
 

@@ -19,8 +19,8 @@
 #define SOURCE_SHARDS_MAX 256
 #define SOURCE_SLOTS      16384
 #define SOURCE_ERROR_MAX  768
-#define SOURCE_SECRET_MAX 1024
-#define SOURCE_ID_MAX     41 /* A replication id or a cluster node id, and a NUL. */
+#define SOURCE_SECRET_MAX (16 << 10) /* fits a token */
+#define SOURCE_ID_MAX     41         /* A replication id or a cluster node id, and a NUL. */
 #define SOURCE_TIMEOUT_MS 5000
 
 struct source_options {
