@@ -114,19 +114,22 @@ static struct bytes string_field(const json_t *object, const char *name, const c
 
 static void login(struct node *n, struct io_conn *conn, const json_t *body)
 {
-    const char *error = "NOAUTH Authentication required.";
+    struct login_attempt a = {conn, string_field(body, "user", "default"),
+                              string_field(body, "password", ""),
+                              .error = "NOAUTH Authentication required."};
     bool implicit = !json_object_get(body, "user") && !json_object_get(body, "password");
-    const struct user *u = implicit ? auth_implicit_user(n, conn)
-                                    : auth_identify(n, conn, string_field(body, "user", "default"),
-                                                    string_field(body, "password", ""), &error);
+    if (!implicit) auth_check_secret(n, &a);
+    const struct user *u = implicit ? auth_implicit_user(n, conn) : a.user;
     struct bytes peer = bytes_str(conn->peer);
     if (!u && !implicit) audit_event(n, NULL, "console-denied", &peer, 1);
-    if (!u) return console_respond_error(conn, UNAUTHORIZED, error);
+    if (!u) return console_respond_error(conn, UNAUTHORIZED, a.error);
     const char *token = console_session_begin(n, u, implicit);
     if (!token)
         return console_respond_error(conn, "500 Internal Server Error",
                                      "cannot create a token, because OpenSSL has no random bytes");
-    audit_event(n, NULL, "console-login", (struct bytes[]){bytes_str(u->name), peer}, 2);
+    *console_session_login(n, bytes_str(token)) = a.login;
+    struct bytes words[] = {bytes_str(u->name), peer, bytes_str(a.login.subject)};
+    audit_event(n, NULL, "console-login", words, a.login.ends_ms ? 3 : 2);
     if (u == &n->access.rescue_user)
         node_log(n, LOG_LEVEL_WARN, "%s has logged in to the console as the rescue user %s",
                  conn->peer, u->name);
@@ -151,6 +154,7 @@ static struct console_batch *run_commands(struct node *n, struct io_conn *conn,
         b = console_batch_new(n, conn, console_session_user(n, conn, token_of(r)), (uint8_t)index,
                               &input, json_array_size(commands),
                               console_is_poll(commands) && console_sessions_admit_poll(n));
+    if (b) console_batch_set_login(b, console_session_login(n, token_of(r)));
     return b;
 }
 

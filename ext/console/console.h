@@ -17,6 +17,7 @@
 #include "node/features/features.h"
 #include "node/frontend/client_bus.h"
 #include "node/frontend/http_service.h"
+#include "node/frontend/login.h"
 
 #include <jansson.h>
 
@@ -38,6 +39,9 @@ void console_respond_error(struct io_conn *conn, const char *status, const char 
  * token is valid until the next call. With `implicit`, the user has sent no password, and the token
  * works only on connections that need none for that user. */
 const char *console_session_begin(struct node *n, const struct user *u, bool implicit);
+/* Returns the login of a valid token's session. It is all zeros until the caller sets it, and the
+ * session then ends with it. */
+struct login *console_session_login(struct node *n, struct bytes token);
 /* Returns the user of a token. Returns NULL if the token is unknown or has expired, or if the user
  * has been deleted or disabled, or has other passwords than at the login. */
 struct user *console_session_user(struct node *n, const struct io_conn *conn, struct bytes token);
@@ -57,6 +61,8 @@ struct console_batch *console_batch_new(struct node *n, struct io_conn *http, st
  * *bytes_left is the size of the replies that the caller still permits to be converted to JSON. A
  * response is deducted from it, or else waits for the next tick. */
 bool console_batch_poll(struct console_batch *b, size_t *bytes_left);
+/* Gives a new batch the subject and the end of its session. */
+void console_batch_set_login(struct console_batch *b, const struct login *login);
 /* Frees the batch. This cancels unfinished commands as a client's disconnection does. */
 void console_batch_free(struct console_batch *b);
 

@@ -100,6 +100,11 @@ struct console_batch *console_batch_new(struct node *n, struct io_conn *http, st
     return NULL;
 }
 
+void console_batch_set_login(struct console_batch *b, const struct login *login)
+{
+    login_set(b->conn.user, login);
+}
+
 void console_batch_free(struct console_batch *b)
 {
     if (!b->closed) client_handler.closed(b->node, &b->conn, 0);

@@ -19,6 +19,7 @@ struct session {
     uint32_t user_id;
     bool implicit;
     uint8_t passwords[SHA256_DIGEST_LENGTH]; /* a digest of the user's passwords at the login */
+    struct login login;
     uint64_t began_at;
     uint64_t expires_at; /* 0 if the entry is free */
 };
@@ -79,6 +80,11 @@ static struct session *find(struct node *n, struct bytes token)
     return NULL;
 }
 
+struct login *console_session_login(struct node *n, struct bytes token)
+{
+    return &find(n, token)->login;
+}
+
 struct user *console_session_user(struct node *n, const struct io_conn *conn, struct bytes token)
 {
     uint8_t passwords[SHA256_DIGEST_LENGTH];
@@ -89,6 +95,7 @@ struct user *console_session_user(struct node *n, const struct io_conn *conn, st
         s->user_id == rescue->id ? rescue : map_get(&n->access.users->by_id, s->user_id);
     if (u) digest_passwords(u, passwords);
     if (!u || !u->on || n->now >= s->began_at + SESSION_LIFE_NS ||
+        (s->login.ends_ms && n->wall_ms >= s->login.ends_ms) ||
         memcmp(passwords, s->passwords, sizeof passwords) != 0) {
         *s = (struct session){0};
         return NULL;
