@@ -103,6 +103,15 @@ job-helm: program $(BUILD)/kubernetes ## Test the Helm chart's life cycle (needs
 	@tools/deps --helm
 	PATH="$$PATH:$(CURDIR)/$(BUILD)/kubernetes/bin" /usr/bin/python3 tests/real/helm.py $(SYNOD) --io epoll
 
+OIDC = $(abspath $(BUILD))/tests/oidc
+job-oidc: program $(BUILD)/kubernetes $(BUILD)/toolchains ## Test login by token with real issuers and three libraries (needs root and micromamba)
+	@tools/deps --oidc
+	mkdir -p $(OIDC) && cp ext/oidc/tests/clients/* $(OIDC)
+	npm ci --prefix $(OIDC) --no-audit --no-fund --ignore-scripts
+	/usr/bin/python3 -m pip install -q --root-user-action ignore --upgrade --target $(OIDC)/python -r $(OIDC)/requirements.txt
+	$(BUILD)/toolchains/bin/go build -C $(OIDC) -buildvcs=false -o app .
+	PATH="$$PATH:$(abspath $(BUILD))/kubernetes/bin" /usr/bin/python3 ext/oidc/tests/real_issuers.py $(SYNOD) --node-modules $(OIDC)
+
 $(BUILD)/kubernetes: | $(BUILD)/build.ninja
 	micromamba create -y -q -p $(CURDIR)/$@ -c conda-forge \
 	    kubernetes-helm=4.2.0 kubernetes-server=1.34.3 kubernetes-client=1.34.3 etcd=3.4.16

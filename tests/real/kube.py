@@ -29,13 +29,15 @@ from harness import Skip, die_with_parent, expect, run, until
 from network import INSIDE
 
 GATEWAY = "10.78.0.1"
-SERVER = "127.0.0.1:6443"
+SERVER = "127.0.0.1:443"
+API_NAME = "kubernetes.default.svc.cluster.local"
+ISSUER = f"https://{API_NAME}"
 TOKEN = "test"
 ZONE = "topology.kubernetes.io/zone"
 MACHINES = 6  # in three zones
 DNS_DELAY_S = 3  # for so long, a new name is unknown and a changed name has its old address
 CONTROLLERS = ("statefulset,job,endpointslice,disruption,garbagecollector,serviceaccount,"
-               "persistentvolume-binder,pvc-protection")
+               "persistentvolume-binder,pvc-protection,root-ca-cert-publisher")
 UNVERIFIED = ssl.create_default_context()
 UNVERIFIED.check_hostname, UNVERIFIED.verify_mode = False, ssl.CERT_NONE
 
@@ -191,15 +193,27 @@ class Pod(threading.Thread):
             os.chown(path, 0, group)
             os.chmod(path, 0o2775)
             return path
-        secret, path = volume["secret"], os.path.join(self.cluster.dir, f"pod{self.number}-{name}")
-        data = self.data("secrets", secret["secretName"])
+        path = os.path.join(self.cluster.dir, f"pod{self.number}-{name}")
         os.makedirs(path, exist_ok=True)
+        if "projected" in volume:
+            for source in volume["projected"]["sources"]:
+                self.project(source, path)
+            return path
+        secret = volume["secret"]
+        data = self.data("secrets", secret["secretName"])
         for item in secret.get("items") or [{"key": key, "path": key} for key in data]:
             file = os.path.join(path, item["path"])
             write(file, data[item["key"]])
             os.chown(file, 0, group)
             os.chmod(file, secret["defaultMode"])
         return path
+
+    def project(self, source, path):
+        if wanted := source.get("serviceAccountToken"):
+            token = self.cluster.token(self.spec["serviceAccountName"], wanted.get("audience"), wanted["expirationSeconds"])
+            write(os.path.join(path, wanted["path"]), token)
+        for item in source.get("configMap", {}).get("items", []):
+            write(os.path.join(path, item["path"]), self.data("configmaps", source["configMap"]["name"])[item["key"]])
 
     def command(self, container, args=None):
         """Returns the command line and the environment that run the container, or `args` in it."""
@@ -275,7 +289,8 @@ class Kubernetes:
         for directory in ("proc", "dev", "etc", "usr/bin"):
             os.makedirs(os.path.join(root, directory))
         shutil.copy(synod, root + "/usr/bin/synod")
-        for library in re.findall(r"(/\S+) \(0x", run(["ldd", synod], check=True).stdout):
+        curl = re.search(r"libcurl\.so\.4 .* => (\S+)", run(["/sbin/ldconfig", "-p"], check=True).stdout)[1]
+        for library in {curl, *re.findall(r"(/\S+) \(0x", run(["ldd", synod, curl], check=True).stdout)}:
             os.makedirs(root + os.path.dirname(library), exist_ok=True)
             shutil.copy(library, root + library)
         write(root + "/etc/resolv.conf", f"search {self.namespace}.svc.cluster.local svc.cluster.local cluster.local\n"
@@ -296,13 +311,20 @@ class Kubernetes:
         run(["openssl", "genrsa", "-out", "accounts.key", "2048"], cwd=self.dir, check=True)
         start("etcd", "--data-dir=etcd")
         start("kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", "--cert-dir=certs", "--token-auth-file=tokens",
-              f"--advertise-address={GATEWAY}", "--service-cluster-ip-range=10.79.0.0/24", "--service-account-issuer=test",
+              f"--advertise-address={GATEWAY}", "--service-cluster-ip-range=10.79.0.0/24", f"--service-account-issuer={ISSUER}",
+              "--secure-port=443", "--authorization-mode=RBAC",
               "--service-account-key-file=accounts.key", "--service-account-signing-key-file=accounts.key",
               "--feature-gates=PodTopologyLabelsAdmission=true", "--disable-admission-plugins=TaintNodesByCondition")
         until(180, "the API server is ready", lambda: http(f"https://{SERVER}/readyz", headers={"Authorization": f"Bearer {TOKEN}"})[0] == 200, 0.5)
         common = (f"--kubeconfig={self.config}", "--leader-elect=false", "--secure-port=0")
-        start("kube-controller-manager", *common, f"--controllers={CONTROLLERS}", "--pvclaimbinder-sync-period=1s")
+        start("kube-controller-manager", *common, f"--controllers={CONTROLLERS}", "--pvclaimbinder-sync-period=1s",
+              "--root-ca-file=certs/apiserver.crt")
         start("kube-scheduler", *common)
+
+    def token(self, account, audience=None, seconds=600):
+        """Returns a token of a service account. Without an audience, it is for the API server."""
+        request = {"spec": {"audiences": [audience] if audience else [], "expirationSeconds": seconds}}
+        return api(f"{self.core}/serviceaccounts/{account}/token", "POST", request)["status"]["token"]
 
     @staticmethod
     def add_machines():
@@ -343,7 +365,7 @@ class Kubernetes:
                 pod.deleted.set()
 
     def read_endpoints(self, slices):
-        endpoints, names = {}, {}
+        endpoints, names = {}, {API_NAME: GATEWAY}
         for part in slices:
             service = part["metadata"]["labels"]["kubernetes.io/service-name"]
             for endpoint in part.get("endpoints") or []:

@@ -34,6 +34,18 @@ auth:
   # If this is empty: ~* &* +@all -@admin -flushall -flushdb -swapdb -delmatch +config|get
   applicationRules: ""
 
+# Lets pods log in with a token of their service account; see docs/how-to/token-login.md. For a
+# company's identity provider, put the options oidc2-issuer and oidc2-audience into `config`.
+oidc:
+  # The `issuer` in `kubectl get --raw /.well-known/openid-configuration`. Empty turns this off.
+  issuer: ""
+  # Default: the client Service's name and namespace, such as synod.default. Never use the API
+  # server's own audience, because every pod has a token for it.
+  audience: ""
+  # The ACL rules of each service account, such as {"shop:orders": "~orders:* +@all -@admin"} for
+  # `orders` in the namespace `shop`. After a change, run ACL LOAD as `admin`.
+  serviceAccounts: {}
+
 # Only the cluster's own pods can reach the peer port. The lists restrict the other ports too. Their
 # entries are those of `from` in a NetworkPolicy; an empty list admits every source.
 networkPolicy:

@@ -95,6 +95,9 @@ Secret alone decides it. */}}
 user default on nopass {{ .Values.auth.applicationRules | default "~* &* +@all -@admin -flushall -flushdb -swapdb -delmatch +config|get" }}
 user admin on ~* &* +@all >$(SYNOD_PASSWORD)
 user metrics on +info >$(METRICS_PASSWORD)
+{{- range $account, $rules := (.Values.oidc).serviceAccounts }}
+user oidc:system:serviceaccount:{{ $account }} on {{ $rules }}
+{{- end }}
 {{- end }}
 
 {{/* The variables of backup.webIdentity, for the server and the restore. */}}
@@ -140,6 +143,12 @@ make private, because root owns the volume. */}}
 {{- end }}
 {{- if (.Values.encryption).existingSecret }}
 {{- $_ := set $options "encryption-key-file" "/etc/synod/encryption/master.key" }}
+{{- end }}
+{{- with (.Values.oidc).issuer }}
+{{- /* The issuer's own address may be unreachable from a pod, but the API server has the same keys. */}}
+{{- $options = merge $options (dict "oidc-issuer" . "oidc-audience" ($.Values.oidc.audience | default $service)
+      "oidc-keys" "https://kubernetes.default.svc/openid/v1/jwks" "oidc-ca-file" "/etc/synod/kubernetes/ca.crt"
+      "oidc-bearer-file" "/etc/synod/kubernetes/token") }}
 {{- end }}
 {{- range $key, $value := .Values.config }}
 {{- if or (hasKey $options $key) (has $key (list "announce" "zone" "requirepass" "acl-users" "aclfile" "port" "bind" "join" "initial-cluster" "initial-size" "witness")) }}

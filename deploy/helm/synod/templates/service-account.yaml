@@ -1,6 +1,7 @@
 {{- $identity := (.Values.backup).webIdentity }}
-{{- if and ($identity).roleArn (not ($identity).serviceAccount) }}
-# The identity of the server pods for backups. It has no rights in Kubernetes.
+{{- if and (or ($identity).roleArn (.Values.oidc).issuer) (not ($identity).serviceAccount) }}
+# The identity of the server pods for backups and for fetching the keys of tokens. The chart grants
+# it no rights in Kubernetes.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

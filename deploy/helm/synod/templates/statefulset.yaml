@@ -37,8 +37,8 @@ spec:
       annotations: {{- merge (dict "checksum/options" (include "synod.options" . | sha256sum)) .Values.podAnnotations | toYaml | nindent 8 }}
     spec:
       {{- include "synod.pod" . | nindent 6 }}
-      {{- if ($identity).roleArn }}
-      serviceAccountName: {{ $identity.serviceAccount | default $name | quote }}
+      {{- if or ($identity).roleArn (.Values.oidc).issuer }}
+      serviceAccountName: {{ ($identity).serviceAccount | default $name | quote }}
       {{- end }}
       terminationGracePeriodSeconds: 60
       topologySpreadConstraints:
@@ -163,6 +163,9 @@ spec:
             {{- if .Values.tls.existingSecret }}
             - {name: tls, mountPath: /etc/synod/tls, readOnly: true}
             {{- end }}
+            {{- if (.Values.oidc).issuer }}
+            - {name: kubernetes, mountPath: /etc/synod/kubernetes, readOnly: true}
+            {{- end }}
       volumes:
         - name: auth
           secret:
@@ -189,6 +192,15 @@ spec:
                   path: token
                   audience: {{ $identity.audience | default "sts.amazonaws.com" | quote }}
                   expirationSeconds: 3600
+        {{- end }}
+        {{- if (.Values.oidc).issuer }}
+        - name: kubernetes
+          projected:
+            sources:
+              - serviceAccountToken: {path: token, expirationSeconds: 3600}
+              - configMap:
+                  name: kube-root-ca.crt
+                  items: [{key: ca.crt, path: ca.crt}]
         {{- end }}
         {{- with (.Values.backup).existingClaim }}
         - name: backup
