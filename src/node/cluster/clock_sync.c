@@ -7,7 +7,7 @@
 #include "node/core/hosts.h"
 
 #define FIRST_INTERVAL (20 * MS)
-#define PRECISE_MS     40 /* a wider range is measured again at once if that seems to help */
+#define PRECISE_MS     40 /* beyond the handshake's time; a wider range is measured again */
 
 static int64_t boot_ms(const struct node *n)
 {
@@ -103,7 +103,8 @@ bool clock_sync_on_reply(struct peer *p, struct bytes payload)
     clock_measure(&n->clock, &p->clock, reading, (int64_t)(sent_at / MS), boot_ms(n));
     /* A peer that was still starting replies late. Until the next measurement, this node could lead
      * with a clock that is wrong by that delay. */
-    if (width_ms(&p->clock) > PRECISE_MS && width_ms(&p->clock) < old_width_ms / 2)
+    int64_t usual_ms = PRECISE_MS + (int64_t)(peer_handshake_ns(p) / MS);
+    if (width_ms(&p->clock) > usual_ms && width_ms(&p->clock) < old_width_ms / 2)
         clock_sync_request(p);
     /* A comparison sorts all clocks. The next round of STATE frames makes one in any case. */
     if (is_first || !node_has_many_peers(n)) compare_clocks(n);

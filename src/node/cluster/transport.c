@@ -1047,17 +1047,21 @@ static void peer_disconnect(struct peer *p)
     out_down(p);
 }
 
+uint64_t peer_handshake_ns(const struct peer *p)
+{
+    return p->up_since + PEER_CONNECT_NS - p->dial_at;
+}
+
 /* The peer sends nothing until it has finished a handshake like this node's, and it may have to
  * start that handshake again. */
 static uint64_t silence_deadline(const struct peer *p)
 {
     uint64_t at = p->last_received_at + PEER_TIMEOUT + node_allowance(p->node, p->id);
-    uint64_t handshake_ns = p->up_since + PEER_CONNECT_NS - p->dial_at;
     /* Contact outlasts one lease only while the peer's silence is excused (lease_patience.h). */
     uint64_t contact_until = lease_peer_of(&p->node->leases, p->id)->contact_until;
     if (contact_until > p->last_received_at + p->node->leases.duration && contact_until > at)
         return contact_until;
-    return p->last_received_at == p->up_since ? at + 2 * handshake_ns : at;
+    return p->last_received_at == p->up_since ? at + 2 * peer_handshake_ns(p) : at;
 }
 
 /* Returns true if the peer sends reports but has received nothing since a handshake. After a slow
