@@ -9,9 +9,10 @@
 
 #include <stdlib.h>
 
-#define ERR_NOT_FOUND "ERR not found"
-#define ERR_ARITY     "ERR wrong number of arguments for '%s' command"
-#define CHUNK_BYTES   (16u << 20) /* of BF.SCANDUMP */
+#define ERR_NOT_FOUND     "ERR not found"
+#define ERR_ARITY         "ERR wrong number of arguments for '%s' command"
+#define CHUNK_BYTES       (16u << 20) /* of BF.SCANDUMP */
+#define SMALL_CHUNK_BYTES (1u << 20)
 /* The sizes of RedisBloom's structs, which BF.INFO includes. */
 #define INFO_FILTER_BYTES 32
 #define INFO_PART_BYTES   64
@@ -305,8 +306,8 @@ static void reply_chunk(struct bloom_filter *f, uint64_t at, struct reply *out)
 {
     struct view *v = f->view;
     uint64_t end = bloom_header_part_end(bloom_header_of(f), at);
-    size_t room = u64_min(v->reply ? v->reply_max : SIZE_MAX, v->memory_max) / 2;
-    size_t size = end ? u64_min(end - at, u64_min(CHUNK_BYTES, u64_max(room, 1))) : 0;
+    size_t most = v->memory_max / 4 < CHUNK_BYTES ? SMALL_CHUNK_BYTES : CHUNK_BYTES;
+    size_t size = end ? u64_min(end - at, most) : 0;
     reply_i64(out, end ? (int64_t)(at + size + 1) : 0);
     reply_bulk_head(out, size);
     if (!view_reply_grows(v, out->out, size + 2)) return;

@@ -36,7 +36,7 @@ static const char store_templates[] =
     "for i=0,n do local m='m'..i "
     "call('pfadd','hll',i) call('hset','hash',m,i) call('rpush','list',i%2==0 and i or 'm'..i%9) "
     "call('sadd','set',m) call('zadd','zset',i%7,m) call('geoadd','geo',i%9,i/9,m) "
-    "call('xadd','stream',i..'-1','m1',i) end "
+    "redis.pcall('bf.add','{a}bloom'..n,m) call('xadd','stream',i..'-1','m1',i) end "
     "redis.call('xgroup','create','{a}stream'..n,'m0',0) "
     "redis.call('xreadgroup','group','m0','m0','count',n/2,'streams','{a}stream'..n,'>') end\" "
     "1 {a}";

@@ -56,6 +56,7 @@ local read = {
         return all
     end,
     stream = function(k) return {redis.call('xrange', k, '-', '+'), counters(k), groups(k)} end,
+    ['MBbloom--'] = function(k) return {redis.call('bf.debug', k), redis.sha1hex(redis.call('bf.scandump', k, 1)[2])} end,
     ['ReJSON-RL'] = function(k) return redis.sha1hex(redis.call('json.get', k)) end,
 }
 local all = {}

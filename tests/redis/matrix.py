@@ -11,6 +11,7 @@ must behave like a missing one. Commands that a server lacks get only the expiry
 driver's own checks (world.h).
 """
 import hashlib
+import os
 import re
 import sys
 import time
@@ -69,7 +70,11 @@ VALUES = {
     ("stream", "large"): [b"eval", STREAM, b"1", None, b"60"],
     ("json", "small"): [b"json.set", None, b"$", DOCUMENT % b"x"],
     ("json", "large"): [b"json.set", None, b"$", DOCUMENT % (b"x" * 70000)],
+    ("bloom", "small"): [b"bf.madd", None] + numbers(3),
+    ("bloom", "large"): [b"bf.madd", None] + numbers(LARGE),
 }
+if not os.path.isdir(os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../ext/bloom")):
+    del VALUES["bloom", "small"], VALUES["bloom", "large"], TEMPLATES["bloom"]
 MISSING = ("missing", "", False)
 STATES = [MISSING] + [(kind, size, expired) for kind, size in VALUES for expired in (False, True)
                       if not (expired and (size == "empty" or kind in ("geo", "hyperloglog")))]
@@ -208,8 +213,8 @@ def check(template, flags, reference, ours, server_of_reference):
     if_missing, now = None, b"%d" % (time.time() * 1000)
     for request, states in template.cases():
         cases += 1
-        # The reference servers have no JSON module.
-        theirs = server_of_reference if all(kind != "json" for kind, _, _ in states.values()) else None
+        # The reference servers have no modules.
+        theirs = server_of_reference if all(kind not in ("json", "bloom") for kind, _, _ in states.values()) else None
         for server in filter(None, (ours, theirs)):
             server.begin(request, states, flags, now)
         try:

@@ -80,6 +80,10 @@ TEMPLATES = {
         xnack K g fail ids #1 1-1 retrycount #3 force; !! xidmprecord K p i #1-1; ! xreadgroup group g d claim #100000 streams K >; ! xread streams K +
         ! xtrim K maxlen #1 acked; ! xtrim K minid #2 delref; !! xrestore K group h #1 #1
     """,
+    "bloom": """
+        bf.add K a; bf.madd K a 1; bf.insert K capacity #5 error #0.1 expansion #2 items a; bf.reserve K:missing #0.1 #5 expansion #2
+        bf.exists K 1; bf.mexists K a 1; bf.card K; bf.info K; bf.debug K; bf.scandump K #1; bf.loadchunk K #3 ab
+    """,
     "json": """
         json.set K $ [1]; json.set K $.n #5 xx; json.mset K $ 1 K .a #2; json.merge K $ {"n":null}; json.get K; json.mget K K $.n
         json.del K $.a; json.forget K; json.clear K $.*; json.type K; json.toggle K $.t; json.resp K .a; json.debug memory K

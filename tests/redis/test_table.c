@@ -58,7 +58,7 @@ static void expect_valid(const struct command *c)
                                    "hash",         "generic",   "connection", "server",   "cluster",
                                    "transactions", "scripting", "snapshots",  "jobs",     "bitmap",
                                    "hyperloglog",  "geo",       "pubsub",     "sentinel", "search",
-                                   "json"};
+                                   "json",         "bf"};
     bool known = false, container = c->flags & CMD_CONTAINER;
     char name[COMMAND_NAME_MAX];
 
