@@ -178,6 +178,7 @@ static void groups_end_iteration(struct node *n)
         g->schedule.ready = false;
         io_set_activity(n->io, "proposing", g->id);
         if (g->queue.signalled) request_retry_group(g);
+        if (n->now < g->txn_pause.until) group_expire_for_searches(g);
         group_end_iteration(g);
     }
 }

@@ -117,11 +117,15 @@ void group_expire(struct group *g)
     list_push(&x->ready, &g->expiry.link);
 }
 
-bool group_expire_now(struct group *g)
+void group_expire_for_searches(struct group *g)
 {
+    if (!txn_awaits_expiry(g) || !list_empty(&g->expiry.link)) return;
     g->expiry.resume_ms = 0;
     group_expire(g);
-    return !list_empty(&g->expiry.link) || g->node->replicas.expiry->reading == g;
+    if (!list_empty(&g->expiry.link))
+        group_mark_ready(g); /* forces another iteration, which runs the step */
+    else if (g->node->replicas.expiry->reading != g)
+        txn_after_expiry(g);
 }
 
 static bool prefetch_run(void *ctx, const struct layers_pin *pin) /* on a pool thread */

@@ -29,8 +29,8 @@ void expiry_free(struct node *n); /* after replica_reads_free */
 /* Queues the group for background deletion of expired keys if it has any. Otherwise sets the
  * group's timer to check again later. */
 void group_expire(struct group *g);
-/* The same without the pause between two passes. Returns true if a step will follow. */
-bool group_expire_now(struct group *g);
+/* The same without the pause between two passes, if searches are waiting for it. */
+void group_expire_for_searches(struct group *g);
 /* Deletes one batch of expired keys, and starts a background disk read if the deletion needs data
  * that is not in memory. Returns true if another batch is ready. */
 bool expiry_turn(struct node *n);

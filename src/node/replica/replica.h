@@ -518,6 +518,8 @@ bool txn_drain(struct group *g);
 /* Lets transactions begin in the group again, after they were paused for a split or merge of its
  * hash slot range. */
 void txn_drain_end(struct group *g);
+/* Returns true if searches have paused for expiry, and the earlier ones have ended. */
+bool txn_awaits_expiry(const struct group *g);
 /* Call after a step of expiry. Resumes the searches that have paused for it. */
 void txn_after_expiry(struct group *g);
 

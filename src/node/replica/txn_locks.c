@@ -4,7 +4,6 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "node/replica/expire.h"
 #include "node/replica/leader_hooks.h"
 #include "node/replica/read_index.h"
 #include "node/core/rtt.h"
@@ -141,7 +140,7 @@ static void bypass_stalled(struct group *g)
     }
 }
 
-static bool only_expiry_is_awaited(const struct group *g)
+bool txn_awaits_expiry(const struct group *g)
 {
     const struct txn_pause *p = &g->txn_pause;
     return p->skipped_by == LOCK_SKIPPED_BY_EXPIRY && g->node->now < p->until &&
@@ -150,7 +149,7 @@ static bool only_expiry_is_awaited(const struct group *g)
 
 void txn_after_expiry(struct group *g)
 {
-    if (!only_expiry_is_awaited(g)) return;
+    if (!txn_awaits_expiry(g)) return;
     g->txn_pause.until = 0;
     group_signal(g, WAIT_LOCK);
 }
@@ -162,8 +161,6 @@ static void before_search(struct group *g, uint64_t age)
     struct node *n = g->node;
     bypass_interactive(g, age);
     bypass_stalled(g);
-    if (only_expiry_is_awaited(g))
-        group_expire_now(g) ? group_mark_ready(g) : txn_after_expiry(g); /* forces an iteration */
     if (!g->locks.skipped_by || !g->locks.searchers || n->now < g->txn_pause.until) return;
     g->txn_pause = (struct txn_pause){n->now + SEARCH_PAUSE + node_cluster_allowance(n), age,
                                       g->locks.skipped_by};
