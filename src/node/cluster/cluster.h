@@ -349,7 +349,10 @@ void peers_free(struct node *n);
 /* Writes this node's HELLO for node `to`. The records of peers must be durable. */
 void peers_send_hello(struct node *n, struct io_conn *c, uint16_t to);
 /* Returns how long the handshake of the established connection to the peer has taken. */
-uint64_t peer_handshake_ns(const struct peer *p);
+static inline uint64_t peer_handshake_ns(const struct peer *p)
+{
+    return p->up_since + PEER_CONNECT_NS - p->dial_at;
+}
 /* The I/O handler for connections that are accepted on the peer port. */
 extern const struct io_handler peer_in_handler;
 /* Called when the ids received in other nodes' handshakes have been saved to disk. Completes the

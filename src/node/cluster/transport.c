@@ -1047,11 +1047,6 @@ static void peer_disconnect(struct peer *p)
     out_down(p);
 }
 
-uint64_t peer_handshake_ns(const struct peer *p)
-{
-    return p->up_since + PEER_CONNECT_NS - p->dial_at;
-}
-
 /* The peer sends nothing until it has finished a handshake like this node's, and it may have to
  * start that handshake again. */
 static uint64_t silence_deadline(const struct peer *p)
