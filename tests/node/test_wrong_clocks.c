@@ -224,6 +224,26 @@ TEST(a_clock_is_measured_again_after_a_late_first_reply)
     cluster_deinit(&c);
 }
 
+/* Seed 48: the middle of such a reading is ahead by half of the delay. */
+TEST(a_late_first_reply_does_not_move_a_corrected_time_ahead)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    restart_with_error(&c, 0, UNDOUBTED_MS);
+    struct node *n = c.member[0].node;
+    while (!node_is_reachable(n, 2) || !node_is_reachable(n, 3))
+        world_run(c.w, world_now(c.w) + 10 * MICROSECOND, NULL);
+    world_pause(c.w, 2, 600 * MILLISECOND);
+    node_peer(n, 3)->clock = (struct peer_clock){0};
+    cluster_run(&c, 590);
+    for (int step = 0; step < 2000; step++) {
+        world_run(c.w, world_now(c.w) + 10 * MICROSECOND, NULL);
+        assert_true(n->wall_ms <= true_ms(&c) + 10);
+    }
+    assert_true(node_peer(n, 3)->clock.known);
+    cluster_deinit(&c);
+}
+
 /* Restarts the whole cluster, and first only the minority that holds most replicas of one group.
  * Their clocks are `error_ms` ahead. That group has the hash tag c. */
 static void start_minority_first(struct cluster *c, uint32_t nodes, int64_t down_ms,

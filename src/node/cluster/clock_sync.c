@@ -7,7 +7,9 @@
 #include "node/core/hosts.h"
 
 #define FIRST_INTERVAL (20 * MS)
-#define PRECISE_MS     40 /* beyond the handshake's time; a wider range is measured again */
+#define LATE_MARGIN    (10 * MS)
+/* Late readings are dropped for this long after a handshake. Then any is better than none. */
+#define LATE_READINGS_NS (5000 * MS)
 
 static int64_t boot_ms(const struct node *n)
 {
@@ -84,9 +86,10 @@ static int64_t read_ms(struct reader *r)
     return ms;
 }
 
-static int64_t width_ms(const struct peer_clock *c)
+/* A peer that was still starting replies late, and its reading is uncertain by that delay. */
+static bool is_late(const struct peer *p, uint64_t sent_at)
 {
-    return c->known ? c->range.high_ms - c->range.low_ms : INT64_MAX;
+    return p->node->now - sent_at > peer_handshake_ns(p) + LATE_MARGIN;
 }
 
 bool clock_sync_on_reply(struct peer *p, struct bytes payload)
@@ -99,13 +102,12 @@ bool clock_sync_on_reply(struct peer *p, struct bytes payload)
     reading.confirmed = reader_u8(&r);
     if (r.bad || sent_at > n->now) return false;
     bool is_first = !p->clock.known;
-    int64_t old_width_ms = width_ms(&p->clock);
-    clock_measure(&n->clock, &p->clock, reading, (int64_t)(sent_at / MS), boot_ms(n));
-    /* A peer that was still starting replies late. Until the next measurement, this node could lead
-     * with a clock that is wrong by that delay. */
-    int64_t usual_ms = PRECISE_MS + (int64_t)(peer_handshake_ns(p) / MS);
-    if (width_ms(&p->clock) > usual_ms && width_ms(&p->clock) < old_width_ms / 2)
+    if (is_first && is_late(p, sent_at)) {
         clock_sync_request(p);
+        /* The reading could move the time ahead, and a group's time never goes back. */
+        if (n->clock.knows_good_clock && sent_at < p->up_since + LATE_READINGS_NS) return true;
+    }
+    clock_measure(&n->clock, &p->clock, reading, (int64_t)(sent_at / MS), boot_ms(n));
     /* A comparison sorts all clocks. The next round of STATE frames makes one in any case. */
     if (is_first || !node_has_many_peers(n)) compare_clocks(n);
     return true;
