@@ -36,15 +36,20 @@ static void write_keys(struct cluster *c, uint32_t node)
     for (int i = 0; i < KEYS; i++) client_expect(k, ":500\r\n");
 }
 
-static void flush_all(struct cluster *c)
+static void flush_now(struct cluster *c)
 {
-    run(c, 500);
     for (uint32_t i = 0; i < c->nodes; i++) {
         if (!c->member[i].node) continue;
         world_enter(c->w, i);
         (void)group_flush(replica_on(c, i));
         world_leave(c->w, i);
     }
+}
+
+static void flush_all(struct cluster *c)
+{
+    run(c, 500);
+    flush_now(c);
     run(c, 500);
 }
 
@@ -193,13 +198,30 @@ TEST(writes_to_the_damaged_keys_do_not_postpone_the_repair)
     uint32_t leader = cluster_leader(&c, 0), node = (leader + 1) % 3;
     cluster_kill(&c, (leader + 2) % 3);
     corrupt(&c, node, 1, SLOT_COUNT);
+    struct client *writer = client_open(&c, leader);
     for (int i = 0; engine_mem_is_corrupt(c.member[node].disk); i++) {
-        assert_in_range(i, 0, 20);
-        client_sendf(client_open(&c, leader), FILL_STRING "key%d %d", i, VALUE_BYTES);
+        assert_in_range(i, 0, 205);
+        client_sendf(writer, FILL_STRING "key%d %d", i, VALUE_BYTES);
         scrub(&c, node);
-        flush_all(&c);
+        flush_now(&c);
+        run(&c, 50);
     }
     AWAIT(&c, is_healthy_voter(&c, node) && has_same_rows(&c, node, leader));
+    cluster_deinit(&c);
+}
+
+/* Seed 26415174. */
+TEST(a_repair_does_not_wait_for_a_voter_that_has_long_been_absent)
+{
+    struct cluster c;
+    start(&c, 3);
+    uint32_t leader = cluster_leader(&c, 0), node = (leader + 1) % 3;
+    cluster_kill(&c, (leader + 2) % 3);
+    run(&c, 10000);
+    corrupt(&c, node, 5000, 5200);
+    scrub(&c, node);
+    run(&c, 4000);
+    assert_false(engine_mem_is_corrupt(c.member[node].disk));
     cluster_deinit(&c);
 }
 
