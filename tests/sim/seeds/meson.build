@@ -16,6 +16,7 @@ sim_runs += {
   'a live migration': [['verify'], '--mode follow --seeds 6 --ticks 10000 --require follow_batches,index_reads_follow'],
   'copies from feeds': [['ci'], '--mode feed --seeds 3 --ticks 6000 --require feed_copies,feed_edits,feed_key_copies,feed_ends,feed_ends_audits'],
   'distant zones': [['ci'], '--mode regions --seeds 3 --ticks 8000 --require zone_snapshots'],
+  'splits for load and space': [['verify'], '--mode layout --seeds 16 --ticks 10000 --require splits_for_load,splits_for_space'],
   'lanes': [['verify'], '--mode lanes --seeds 3 --ticks 6000 --require machine_configs'],
   'erasure': [['ci'], '--mode erasure --seeds 3 --ticks 6000 --require secrets_erased'],
   'promotions': [['verify'], '--mode standby --seed 13 --seeds 3 --require standby_reads,standby_comparisons,standby_planned,standby_forced'],
