@@ -12,7 +12,7 @@ import sys
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 RUNS, SEARCHES, FAILURES = "tests/verified.tsv", "tests/seeds.tsv", "tests/failed-seeds.tsv"
-FAULT_RUNS = "tests/fault-runs.tsv"
+FAULT_RUNS, FIXES = "tests/fault-runs.tsv", "tests/fixed-faults.tsv"
 PAGE = "docs/internals/evidence.md"
 STATE = ROOT / "build-verify"
 UNEXPLAINED = "?"
@@ -21,7 +21,8 @@ Run = collections.namedtuple("Run", "date commit counts result")
 Search = collections.namedtuple("Search", "date commit mode first last")
 Failure = collections.namedtuple("Failure", "commit mode seed kind fault fix")
 FaultRun = collections.namedtuple("FaultRun", "date commit seed minutes power_cuts upgrades result fix")
-ROWS = {RUNS: Run, SEARCHES: Search, FAILURES: Failure, FAULT_RUNS: FaultRun}
+Fix = collections.namedtuple("Fix", "date commit part effect source")
+ROWS = {RUNS: Run, SEARCHES: Search, FAILURES: Failure, FAULT_RUNS: FaultRun, FIXES: Fix}
 
 
 def read(table):

@@ -87,21 +87,25 @@ def a_killed_search_keeps_its_finished_batches_and_their_failures_block_a_releas
     assert [row[1:] for row in rows("tests/seeds.tsv")] == [[head, "mixed", "10000000", "10000039"]]
     assert rows("tests/failed-seeds.tsv") == [[head, "calm", "10000025", "liveness", "?", "?"]]
     assert "--mode calm --seed 10000025" in run("tools/evidence", "--release").stdout
-    for explanation, status in ("?\t?", 1), ("server\t?", 1), ("unattributed\t-", 1), (f"server\t{head}", 0):
+    pathlib.Path("tests/fixed-faults.tsv").write_text(f"2027-01-01\t{head}\tserver\tprogress\tsimulator\n")
+    for explanation, status in ("?\t?", 1), ("server\t?", 1), ("unattributed\t-", 1), ("server\t12345678", 1), (f"server\t{head}", 0):
         pathlib.Path("tests/failed-seeds.tsv").write_text(f"{head}\tcalm\t10000025\tliveness\t{explanation}\n")
         assert run("tools/evidence", "--release").returncode == status, explanation
     run("tools/evidence")
-    assert "| All | 40 | 1 | 25.0 | 0 | 0.0 | 0 | 0 |" in pathlib.Path("docs/internals/evidence.md").read_text()
+    assert "| All | 40 | 0 | 1 | 25.0 | 0 | 0 | 0 |" in pathlib.Path("docs/internals/evidence.md").read_text()
 
 
 @TESTS.append
 def the_latest_seeds_follow_the_order_of_the_records_and_may_begin_within_a_search():
-    ranges, failures = [(20001, 20500), (5001, 9000), (1, 1000)], {20001: "server", 6000: "server", 6001: "server", 1: "simulator"}
+    ranges, failures = [(20001, 20500), (5001, 15000), (1, 1000)], {20001: "server", 6000: "server", 6001: "server", 1: "simulator"}
     pathlib.Path("tests/seeds.tsv").write_text("".join(f"2027-01-01\tc\tmixed\t{first}\t{last}\n" for first, last in ranges))
-    pathlib.Path("tests/failed-seeds.tsv").write_text("".join(f"c\tcalm\t{seed}\tmodel\t{fault}\t12345678\n" for seed, fault in failures.items()))
+    pathlib.Path("tests/failed-seeds.tsv").write_text("".join(f"c\tcalm\t{seed}\tmodel\t{fault}\t{seed:08}\n" for seed, fault in failures.items()))
+    fixes = {20001: "safety\tsimulator", 6000: "progress\tsimulator", 6001: "safety\tsimulator", 7: "safety\tother"}
+    pathlib.Path("tests/fixed-faults.tsv").write_text("".join(f"2027-01-01\t{seed:08}\tserver\t{rest}\n" for seed, rest in fixes.items()))
     run("tools/evidence")
     page = pathlib.Path("docs/internals/evidence.md").read_text()
-    assert "| All | 5,500 | 3 | 0.5 | 1 | 0.2 | 0 | 0 |\n| Latest seeds | 4,000 | 1 | 0.2 | 1 | 0.2 | 0 | 0 |" in page
+    assert "| All | 11,500 | 2 | 1 | 0.3 | 1 | 0 | 0 |\n| Latest seeds | 10,000 | 1 | 0 | 0.1 | 1 | 0 | 0 |" in page
+    assert "| All | 3 | 2 | 1 | 1 | 0 | 0 |" in page and "bar [0.6, 0.0]\n    line [0.4, 0.0]" in page
 
 
 @TESTS.append
@@ -199,7 +203,7 @@ def main():
             shutil.copytree(ROOT / "tools", "tools")
             run("git", "init")
             commit({".gitignore": "build*\n__pycache__\n", "docs/internals/evidence.md": "",
-                    **{f"tests/{name}.tsv": "" for name in ("verified", "seeds", "failed-seeds", "fault-runs")}})
+                    **{f"tests/{name}.tsv": "" for name in ("verified", "seeds", "failed-seeds", "fixed-faults", "fault-runs")}})
             try:
                 with contextlib.redirect_stdout(io.StringIO()):  # its lines would count as cases
                     test()
