@@ -47,6 +47,7 @@ enum view_refusal {
     VIEW_ALLOWED,
     VIEW_EFFECTS_TOO_LARGE,
     VIEW_REPLY_TOO_LARGE,
+    VIEW_EVENTS_TOO_LARGE,   /* A keyspace event does not fit into `messages`. */
     VIEW_PATTERN_TOO_COSTLY, /* Glob matching has exhausted view_meters.glob. */
     VIEW_DOCUMENT_TOO_LARGE, /* A search index cannot hold a document that the command wrote. */
     VIEW_STRING_TOO_LARGE,   /* The command needs the whole of a string above 32 MiB. */

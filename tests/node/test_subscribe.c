@@ -58,6 +58,57 @@ TEST(a_client_that_subscribes_during_a_transaction_receives_its_messages)
     cluster_deinit(&c);
 }
 
+/* With the flag I, each field has an event that repeats the key of 64 KiB. */
+#define LONG_KEY "EVAL \"local key = '{a}' .. ('k'):rep(65533) "
+#define ADD_FIELDS(from, to)                                                                       \
+    LONG_KEY "local f = {} for i = 2 * " #from " - 1, 2 * " #to " do f[#f + 1] = i end "           \
+             "return redis.call('hset', key, unpack(f))\" 1 a"
+#define COUNT_FIELDS LONG_KEY "return redis.call('hlen', key)\" 1 a"
+
+TEST(a_write_whose_events_do_not_fit_fails_and_changes_nothing, CI)
+{
+    struct cluster c;
+    cluster_init_large(&c, 1, 1, 1);
+    struct client *writer = client_open(&c, 0), *k = client_open(&c, 0);
+    client_check(writer, "CONFIG SET notify-keyspace-events hI", OK);
+    client_sendf(k, "PSUBSCRIBE *");
+    expect_containing(k, "psubscribe");
+    client_sendf(writer, "%s", ADD_FIELDS(1, 600));
+    expect_containing(writer, "-ERR the keyspace events of the command would exceed");
+    client_check(writer, COUNT_FIELDS, ":0\r\n");
+    SCOPED_BUF fields = {0};
+    for (int i = 0; i < 600; i++) buf_printf(&fields, " %d v", i);
+    client_sendf(writer, "HSET %030000d%.*s", 0, (int)fields.size, (const char *)fields.data);
+    expect_containing(writer, "-ERR the keyspace events of the command would exceed 16 MiB");
+    client_check(writer, "DBSIZE", ":0\r\n");
+    client_check(k, "PING", PONG);
+    client_close(k);
+    /* A client may still subscribe before the commit. */
+    client_check(writer, "BEGIN", OK);
+    client_sendf(writer, "%s", ADD_FIELDS(1, 600));
+    expect_containing(writer, "the keyspace events of the command would exceed 32 MiB");
+    client_check(writer, "ROLLBACK", OK);
+    client_check(writer, COUNT_FIELDS, ":0\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(fields_expire_although_their_events_together_exceed_the_limit, CI)
+{
+    struct cluster c;
+    cluster_init_large(&c, 1, 1, 1);
+    struct client *writer = client_open(&c, 0), *k = client_open(&c, 0);
+    client_check(writer, ADD_FIELDS(1, 260), ":260\r\n");
+    client_check(writer,
+                 LONG_KEY "local f = {} for i = 1, 260 do f[i] = 2 * i - 1 end "
+                          "redis.call('hpexpire', key, 500, 'fields', 260, unpack(f))\" 1 a",
+                 NIL);
+    client_check(writer, "CONFIG SET notify-keyspace-events KEhI", OK);
+    client_sendf(k, "PSUBSCRIBE *");
+    cluster_run(&c, 2000);
+    client_check(writer, "DBSIZE", ":0\r\n");
+    cluster_deinit(&c);
+}
+
 /* The subscription begins at each moment of a slow commit in turn. */
 TEST(a_client_that_subscribes_and_reads_during_a_commit_gets_the_value_or_the_event)
 {

@@ -352,6 +352,11 @@ void replica_reply_refused(const struct node *n, struct reply *out, const struct
         reply_failf(out, FAILURE_LIMIT,
                     "the reply is larger than %zu MiB; read it in parts (HSCAN, HMGET, GETRANGE)",
                     node_size_limit(n, REPLY_MAX) >> 20);
+    else if (v->refused == VIEW_EVENTS_TOO_LARGE)
+        reply_failf(out, FAILURE_LIMIT,
+                    "the keyspace events of the command would exceed %zu MiB; nothing was changed. "
+                    "Do it in parts, or enable fewer classes in notify-keyspace-events",
+                    messages_bytes_max(v) >> 20);
     else if (v->refused == VIEW_EFFECTS_TOO_LARGE)
         reply_failf(out, FAILURE_LIMIT,
                     "the command would write more than %zu KiB at once%s; nothing was changed, "

@@ -41,8 +41,8 @@ struct audience {
     uint64_t (*count)(const struct audience *a, struct view *v, uint8_t kind, struct bytes channel);
 };
 
-/* Returns the limit for v->messages. A transaction has extra room for the keyspace events that have
- * no subscriber yet, so that they displace no other message. */
+/* Returns the limit for v->messages. A transaction has extra room, because it also records the
+ * keyspace events that have no subscriber yet. */
 size_t messages_bytes_max(const struct view *v);
 /* Appends the binary encoding of a pub/sub message (kind, channel and payload) to `out`. */
 void message_put(struct buf *out, const struct message *n);

@@ -50,18 +50,19 @@ void notify_format_flags(uint32_t events, struct buf *out)
  * and read the old value. Its events are therefore recorded without subscribers too. */
 static bool is_wanted(struct view *v, struct bytes channel)
 {
-    if (v->at_coordinator && v->messages.size < MESSAGES_BYTES_MAX) return true;
-    return v->messages.size < messages_bytes_max(v) &&
-           v->audience->count(v->audience, v, TOPIC_CHANNEL, channel);
+    return v->at_coordinator || v->audience->count(v->audience, v, TOPIC_CHANNEL, channel);
 }
 
+/* A write whose event does not fit is refused, because its subscribers would not notice the gap. */
 static void publish(struct view *v, const char *space, struct bytes name, struct bytes message)
 {
     SCOPED_BUF channel = {0};
+    if (v->refused) return;
     buf_printf(&channel, "__%s@%u__:", space, v->db);
     buf_append_bytes(&channel, name);
-    if (is_wanted(v, buf_bytes(&channel)))
-        message_put(&v->messages, &(struct message){TOPIC_CHANNEL, buf_bytes(&channel), message});
+    if (!is_wanted(v, buf_bytes(&channel))) return;
+    if (v->messages.size >= messages_bytes_max(v)) return view_refuse(v, VIEW_EVENTS_TOO_LARGE);
+    message_put(&v->messages, &(struct message){TOPIC_CHANNEL, buf_bytes(&channel), message});
 }
 
 /* Removes the text up to and including the first `end` from *text, and returns the part before

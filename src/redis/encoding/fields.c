@@ -610,7 +610,8 @@ static bool sweep(struct view *v, struct bytes key, int max)
         (void)counted_map_at(due, 0, &p);
         struct bytes field = bytes_of(p.key.data + 8, p.key.size - 8);
         if (!counted_map_find(&e.maps.map[0], field, &p)) break;
-        bytes += p.key.size + p.value.size;
+        /* The event of each field may repeat the key, and all must fit (messages_bytes_max). */
+        bytes += p.key.size + p.value.size + (v->events ? key.size : 0);
         note_field(&e, collection_member(p.key));
         if (v->events) buf_blob(&names, collection_member(p.key));
         if (!counted_map_remove_at(&e.maps.map[0], &p) || !counted_map_remove(due, 0, 1)) break;
