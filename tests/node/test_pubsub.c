@@ -2,6 +2,8 @@
 #include "cluster.h"
 #include "base/array.h"
 #include "base/prng.h"
+#include "node/core/core.h"
+#include "redis/command/message.h"
 
 #include <stdlib.h>
 
@@ -204,6 +206,45 @@ TEST(a_subscriber_that_never_reads_is_disconnected_without_affecting_others, CI)
     cluster_run(&c, 100);
     client_check(client_open(&c, 2), "PUBLISH c b", ":1\r\n");
     buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
+/* Publishes more at one instant than a node queues, as the writes of many groups can. */
+static void overflow_backlogs(struct cluster *c)
+{
+    static uint8_t large[1 << 20];
+    for (uint32_t i = 0; i < 2; i++)
+        client_check(client_open(c, i), "SUBSCRIBE d",
+                     "*3\r\n$9\r\nsubscribe\r\n$1\r\nd\r\n:1\r\n");
+    for (int i = 0; i < 66; i++)
+        message_put(&c->member[0].node->pubsub.messages,
+                    &(struct message){TOPIC_CHANNEL, BYTES("d"), bytes_of(large, sizeof large)});
+    cluster_run(c, 1000);
+}
+
+TEST(a_node_for_which_messages_were_dropped_disconnects_its_subscribers, CI)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    struct client *local = subscriber(&c, 0), *remote = subscriber(&c, 1);
+    struct client *unaffected = subscriber(&c, 2);
+    overflow_backlogs(&c);
+    assert_null(local->conn);
+    assert_null(remote->conn);
+    expect_no_more(unaffected);
+    remote = subscriber(&c, 1);
+    client_check(client_open(&c, 0), "PUBLISH c a", ":2\r\n");
+    client_expect(remote, MESSAGE("a"));
+    cluster_deinit(&c);
+}
+
+TEST(a_drop_is_not_reported_to_peers_before_the_upgrade_is_finished, CI)
+{
+    struct cluster c;
+    cluster_init_held(&c, 2, 1, 1);
+    struct client *remote = subscriber(&c, 1);
+    overflow_backlogs(&c);
+    expect_no_more(remote);
     cluster_deinit(&c);
 }
 

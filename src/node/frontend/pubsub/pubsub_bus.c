@@ -13,6 +13,7 @@
  *   'n' message                    A published message (redis/command/message.h).
  *   'o' stamps messages (blobs)    The messages of a write, which are dropped if they are late
  *                                  (message_order.c).
+ *   'x'                            The sender has dropped a message, because its backlog is full.
  *   's' blob                       Keys that were written (node->invalidation).
  *   'k' round:8                    SCRIPT KILL, sent in this round.
  *   'K' round:8                    The SCRIPT KILL of the receiver's round has aborted a script.
@@ -35,7 +36,8 @@
  * before its participants start recovery (coordinator/commit/txn_recover.c). */
 #define CONFIRM_TIMEOUT_NS (1000 * MS)
 /* The longest time for which UNSUBSCRIBE waits for a write that has counted its client. */
-#define COUNTED_WAIT_NS (500 * MS)
+#define COUNTED_WAIT_NS       (500 * MS)
+#define CLUSTER_VERSION_DROPS 27 /* adds the record 'x' */
 
 /* ---- sending to other nodes ---- */
 
@@ -99,6 +101,7 @@ static void send_changes(struct pubsub_bus *bus, struct peer *p)
     struct pubsub_peer *pp = &bus->peer[node_position(p->id)];
     bool fresh = pp->up_since != p->up_since;
     pp->up_since = p->up_since;
+    pp->drop_reported = false;
     for (int kind = 0; fresh && kind < TOPIC_KINDS; kind++)
         LIST_FOR_EACH (struct topic, t, &bus->topics[kind], link)
             if (t->local_count) send_count(p, t);
@@ -121,10 +124,20 @@ static size_t backlog_bytes(const struct peer *p)
 
 static void enqueue(struct pubsub_bus *bus, const struct message *message)
 {
-    if (bus->queue.size - bus->queue_at > QUEUE_MAX)
-        bus->dropped++;
-    else
-        message_put(&bus->queue, message);
+    if (bus->queue.size - bus->queue_at <= QUEUE_MAX) return message_put(&bus->queue, message);
+    bus->dropped++;
+    bus->has_gap = true;
+}
+
+/* The report precedes all later messages, so that no subscriber continues after the gap. */
+static void drop_message_for(struct peer *p)
+{
+    struct pubsub_bus *bus = p->node->pubsub.bus;
+    struct pubsub_peer *pp = &bus->peer[node_position(p->id)];
+    bus->dropped++;
+    if (pp->drop_reported || node_cluster_version(p->node) < CLUSTER_VERSION_DROPS) return;
+    (void)record_begin(p, 'x');
+    pp->drop_reported = true;
 }
 
 /* Queues the messages of one write for this node's subscribers, unless they are late. */
@@ -181,7 +194,7 @@ static struct node_set send_to_nodes(struct node *n, const struct message *messa
         if (!p || (n->pubsub.bus->peer[node_position(i)].received_round && !node_set_has(nodes, i)))
             continue;
         if (backlog_bytes(p) > QUEUE_MAX / 2) {
-            n->pubsub.bus->dropped++; /* leave the rest of the buffer for replication */
+            drop_message_for(p); /* leave the rest of the buffer for replication */
             continue;
         }
         send_message(p, message, stamps);
@@ -343,6 +356,8 @@ bool pubsub_on_frame(struct peer *p, struct bytes payload)
             receive_killed(p->node, reader_u64(&r));
         else if (type == 'o')
             receive_stamped(p, &r);
+        else if (type == 'x')
+            p->node->pubsub.bus->has_gap = true;
         else if (type == 's')
             tracking_invalidate(p->node, reader_blob(&r));
         else if (type == 'n' && message_next(&r, &message))
@@ -404,6 +419,17 @@ static void deliver_to(void *ctx, struct topic *t)
             subscription_push(s, buf_bytes(&d->text));
     }
     d->steps -= (int64_t)(t->local_count * (20 + d->text.size / 8));
+}
+
+/* The channels of dropped messages are unknown, so any subscriber may have missed one. */
+static void close_subscribers(struct pubsub_bus *bus)
+{
+    for (int kind = 0; kind < TOPIC_KINDS; kind++)
+        LIST_FOR_EACH (struct topic, t, &bus->topics[kind], link)
+            LIST_FOR_EACH (struct subscription, s, &t->subscriptions, topic_link)
+                client_close_async(s->client, "pub/sub messages for this node were dropped, "
+                                              "because they exceeded its backlog; subscribe again");
+    bus->has_gap = false;
 }
 
 static void deliver(struct pubsub_bus *bus)
@@ -594,6 +620,7 @@ bool pubsub_end_iteration(struct node *n)
         buf_deinit(&n->pubsub.messages);
     }
     bus->route_steps = ITERATION_STEPS_MAX;
+    if (bus->has_gap) close_subscribers(bus);
     if (bus->queue.size) {
         io_set_activity(n->io, "delivering pub/sub messages", UINT32_MAX);
         deliver(bus);
