@@ -599,6 +599,34 @@ TEST(a_paused_script_fails_when_the_node_runs_out_of_memory)
     rig_deinit(&r);
 }
 
+/* Each running script takes 500 MiB, so that one fits into a budget of 1 GiB. */
+static uint64_t memory_of_scripts(void *member, uint64_t target_bytes)
+{
+    (void)target_bytes;
+    return (uint64_t)((struct member *)member)->node->coordinator.scripts.running * (500u << 20);
+}
+
+TEST(paused_scripts_fail_only_until_the_others_fit_into_the_memory)
+{
+    struct rig r;
+    struct client *k[3];
+    uint32_t finished = 0;
+    rig_init(&r, 1);
+    for (int i = 0; i < 3; i++) {
+        k[i] = client_open(&r.c, r.leader);
+        client_sendf(k[i],
+                     "EVAL \"for i = 1, 2e6 do end return redis.call('incr', KEYS[1])\" 1 k%d", i);
+    }
+    await_running(&r, 3);
+    struct node_config *config = &r.c.member[r.leader].node->config;
+    config->budget_bytes = 1u << 30;
+    config->callbacks.resident_bytes = memory_of_scripts;
+    for (int i = 0; i < 3; i++)
+        finished += bytes_equal(client_reply(k[i], &r.reply), BYTES(":1\r\n"));
+    assert_int_equal(finished, 1);
+    rig_deinit(&r);
+}
+
 TEST(scripts_beyond_the_bound_wait_for_a_stack, CI)
 {
     enum { STACKS = 64, CLIENTS = STACKS + 10 };

@@ -66,6 +66,11 @@ void budget_charge(struct node *n, size_t bytes)
     n->memory.allocated_bytes -= bytes;
 }
 
+void budget_note_freed(struct node *n)
+{
+    n->memory.at = 0;
+}
+
 static uint64_t admission_limit(const struct node *n)
 {
     return n->config.budget_bytes - n->config.budget_bytes / RESERVE_DIVISOR;

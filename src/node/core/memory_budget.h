@@ -18,6 +18,8 @@ void budget_set(struct node *n, uint64_t bytes);
 /* Counts `bytes` against the node's memory limit. Allocations are counted automatically; call this
  * when filling many buffers that were allocated earlier. */
 void budget_charge(struct node *n, size_t bytes);
+/* Makes the next check measure the memory again. Call it after freeing much memory. */
+void budget_note_freed(struct node *n);
 /* Returns true if the node can use more than `bytes` of additional memory before it starts to
  * reject client commands. */
 bool budget_has(struct node *n, uint64_t bytes);

@@ -413,6 +413,7 @@ void transaction_script_run(struct transaction *t)
                    : txn_eval_reject(t, FAILURE_NO_TURN);
     } else if (!budget_available(n)) {
         txn_eval_reject(t, FAILURE_SCRIPT_MEMORY_BUDGET);
+        budget_note_freed(n); /* the other scripts may fit now */
     } else if (slice_is_over(n)) {
         wait_for_slice(s);
     } else {
