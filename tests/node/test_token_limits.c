@@ -218,6 +218,50 @@ TEST(a_delete_or_a_pop_with_a_token_works_on_a_full_disk)
     fixture_deinit(&t);
 }
 
+#define POP_SCRIPT "EVAL \"return redis.call('lpop', 'list')\""
+
+/* A script with the keys `list` and `a` runs at a coordinator. */
+static const char *const script_keys[] = {"1 list", "2 list a"};
+
+static void push_long_items(struct fixture *t)
+{
+    EXPECT(t, ":3", "RPUSH list %01000d %01000d %01000d", 1, 2, 3);
+}
+
+TEST(at_the_limit_a_script_gets_a_token_unless_it_adds_data)
+{
+    struct fixture t;
+    fixture_init(&t, 3, 4);
+    EXPECT(&t, "+OK", "CONFIG SET token-max-bytes %d", 100 * SET_BYTES);
+    push_long_items(&t);
+    (void)fill(&t, "SET d 1");
+    for (int i = 0; i < 2; i++) {
+        const char *keys = script_keys[i];
+        EXPECT(&t, NO_ROOM, "IDEMPOTENT t%d EVAL \"redis.call('rpush', 'list', 1)\" %s", i, keys);
+        EXPECT(&t, "$1000", "IDEMPOTENT t%d " POP_SCRIPT " %s", i, keys);
+        EXPECT(&t, "$1000", "IDEMPOTENT t%d " POP_SCRIPT " %s", i, keys);
+    }
+    EXPECT(&t, ":1", "LLEN list");
+    fixture_deinit(&t);
+}
+
+TEST(on_a_full_disk_a_script_stores_a_long_reply_only_if_it_deletes_as_much)
+{
+    struct fixture t;
+    fixture_init(&t, 3, 4);
+    push_long_items(&t);
+    for (uint32_t i = 0; i < 3; i++)
+        world_disk(t.c.w, i)->taken = (uint64_t)io_disk_free_bytes(world_io(t.c.w, i));
+    cluster_run(&t.c, 5000);
+    for (int i = 0; i < 2; i++) {
+        const char *keys = script_keys[i];
+        EXPECT(&t, "-OOM the disk", "IDEMPOTENT t%d EVAL \"return ('x'):rep(1000)\" %s", i, keys);
+        EXPECT(&t, "$1000", "IDEMPOTENT t%d " POP_SCRIPT " %s", i, keys);
+        EXPECT(&t, ":1", "IDEMPOTENT u%d EVAL \"return 1\" %s", i, keys);
+    }
+    fixture_deinit(&t);
+}
+
 TEST(a_user_at_its_limit_leaves_room_for_the_others)
 {
     struct fixture t;

@@ -18,5 +18,8 @@ bool full_disk_rejects_command(const struct command *c, const struct cmd_args *a
 /* Returns true if the evaluation has added data. It may add a little if it deletes more, like a
  * consumer that deletes a job and counts it. */
 bool full_disk_rejects_effects(const struct view *v);
+/* Counts the reply that a token stores for such a request as added data, unless it is small or
+ * about the size of the data that the request has deleted, as after a pop. */
+void full_disk_count_reply(struct view *v, size_t reply_bytes);
 
 #endif

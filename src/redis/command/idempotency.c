@@ -2,6 +2,7 @@
 #include "redis/command/notify.h"
 #include "base/hash.h"
 #include "redis/command/database.h"
+#include "redis/command/full_disk.h"
 #include "redis/command/multi.h"
 #include "redis/command/script.h"
 #include "redis/command/token_rows.h"
@@ -236,6 +237,14 @@ static void completion_reply(const struct completion *k, const struct view *v, u
 
 enum run_mode { RUN_PLAIN, RUN_WATCH_FAILED, RUN_MAY_WAIT };
 
+/* Whether a script adds data is known only after it has run. */
+static void check_effects(struct view *v, size_t reply_bytes)
+{
+    full_disk_count_reply(v, reply_bytes);
+    if (v->eviction.token_room != TOKEN_ROOM_ALL && full_disk_rejects_effects(v))
+        view_refuse(v, VIEW_TOKEN_LIMIT);
+}
+
 static void run_and_store(struct view *v, struct bytes row, const struct command *c,
                           const struct cmd_args *request, struct completion *k, enum run_mode mode,
                           struct reply *out)
@@ -263,7 +272,8 @@ static void run_and_store(struct view *v, struct bytes row, const struct command
         buf_truncate(out->out, before);
         reply_relay(out, FAILURE_LIMIT, BYTES(IDEMPOTENCY_TOO_LARGE));
     }
-    completion_end(v, row, k, out, before);
+    if (full_disk_checks_effects(c, request)) check_effects(v, out->out->size - before);
+    if (!v->refused) completion_end(v, row, k, out, before);
 }
 
 static void run_with_token(struct view *v, const struct cmd_args *a, struct reply *out,
@@ -283,6 +293,7 @@ static void run_with_token(struct view *v, const struct cmd_args *a, struct repl
     }
     uint64_t hash = fingerprint(c, &request) + owner_of(v);
     bool adds_data = c->blocks_on ? c->flags & CMD_DENYOOM : bytes_equal_nocase(a->v[1], "once");
+    adds_data = adds_data && !full_disk_checks_effects(c, &request);
 
     uint64_t work_max = v->work_max;
     v->work_max = UINT64_MAX; /* do not offload before multi_exec has checked the watched keys */
