@@ -76,6 +76,7 @@
 #define CACHE_SPARE           (32u << 20)
 #define ROW_LARGE             (16u << 10)
 #define DAMAGED_MAX           64u
+#define DAMAGE_MARK           "damaged-" /* Precedes an SST's number in the name of an empty file. */
 #define SALVAGE_STEP_BYTES    (32u << 20)
 #define SALVAGE_KEY_BYTES     (2u << 20) /* The keys whose rows one ingestion writes again. */
 /* RocksDB compacts level 0 itself at this many files, when the merges have fallen behind. */
@@ -1375,16 +1376,49 @@ static bool file_is_live(struct engine_rocks *r, uint64_t number)
     return live;
 }
 
+/* Creates or deletes the file that tells the next process of the damage. It is empty, so that a
+ * full disk has room for it. After a failure, the next verification tries again. */
+static void damage_mark(struct engine_rocks *r, uint64_t number, bool is_damaged)
+{
+    char name[32];
+    (void)snprintf(name, sizeof name, DAMAGE_MARK "%06llu", (unsigned long long)number);
+    int dir = open(r->path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (dir < 0) return;
+    if (!is_damaged)
+        (void)unlinkat(dir, name, 0);
+    else if (mknodat(dir, name, S_IFREG | 0600, 0) == 0)
+        (void)fsync(dir);
+    (void)close(dir);
+}
+
 /* A file that has become intact or has been compacted away is no longer damaged. */
 static void damage_set(struct engine_rocks *r, uint64_t number, bool is_damaged)
 {
     pthread_mutex_lock(&r->lock);
     uint32_t i = damaged_find(r, number);
-    if (!is_damaged && i < r->damaged_count)
+    bool was_damaged = i < r->damaged_count;
+    if (!is_damaged && was_damaged)
         r->damaged[i] = r->damaged[--r->damaged_count];
-    else if (is_damaged && i == r->damaged_count && i < DAMAGED_MAX)
+    else if (is_damaged && !was_damaged && i < DAMAGED_MAX)
         r->damaged[r->damaged_count++] = number;
     pthread_mutex_unlock(&r->lock);
+    if (is_damaged || was_damaged) damage_mark(r, number, is_damaged);
+}
+
+/* Treats the files that an earlier process found damaged as if a read had just failed in them. */
+static void damage_recall(struct engine_rocks *r)
+{
+    DIR *dir = opendir(r->path);
+    if (!dir) return;
+    for (struct dirent *entry; (entry = readdir(dir));) {
+        if (!starts_with(entry->d_name, DAMAGE_MARK)) continue;
+        uint64_t number = strtoull(entry->d_name + strlen(DAMAGE_MARK), NULL, 10);
+        if (file_is_live(r, number))
+            damage_set(r, r->suspect = number, true);
+        else
+            damage_mark(r, number, false);
+    }
+    (void)closedir(dir);
 }
 
 /* Verifies the file with the lowest number from *number on, and sets *number to that number, or to
@@ -1996,7 +2030,10 @@ static bool rocks_open_db(struct engine_rocks *r, char *error, size_t error_size
         open_error(r->path, why, error, error_size);
         failed = -EIO;
     }
-    if (r->db && !failed) delete_old_wal_files(r->path);
+    if (r->db && !failed) {
+        delete_old_wal_files(r->path);
+        damage_recall(r);
+    }
     rocksdb_free(text);
     rocks_repair_free(repair);
     return r->db && !failed;

@@ -280,6 +280,38 @@ TEST(an_absent_node_with_the_last_copy_of_a_key_stays_a_member_and_supplies_it)
     cluster_deinit(&c);
 }
 
+static void exceed_wal_quota(struct cluster *c)
+{
+    struct client *k = client_open(c, 0);
+    for (int i = 0; i < 100; i++) {
+        client_sendf(k, FILL_STRING "other 10000");
+        client_expect(k, ":10000\r\n");
+        client_check(k, "DEL other", ":1\r\n");
+    }
+    flush_all(c);
+}
+
+TEST(damaged_nodes_that_restart_keep_the_log_for_an_absent_node_with_the_last_copy)
+{
+    struct cluster c;
+    start(&c, 3);
+    uint64_t needed = replica_on(&c, 2)->shard->applied + 1;
+    cluster_kill(&c, 2);
+    for (uint32_t i = 0; i < 2; i++) corrupt(&c, i, 5000, 5200), scrub(&c, i);
+    run(&c, 3000);
+    exceed_wal_quota(&c);
+    for (uint32_t i = 0; i < 2; i++) cluster_kill(&c, i), cluster_start(&c, i);
+    assert_int_equal(replica_on(&c, 1)->rebuild.suspect, REPLICA_DAMAGED); /* before any read */
+    run(&c, 5000);
+    exceed_wal_quota(&c);
+    for (uint32_t i = 0; i < 2; i++)
+        assert_in_range(wal_first_readable(c.member[i].node->wal, 0), 1, needed);
+    cluster_start(&c, 2);
+    AWAIT(&c, is_healthy_voter(&c, 0) && is_healthy_voter(&c, 1) && is_healthy_voter(&c, 2));
+    assert_int_equal(count_unreadable(&c, 0), 0);
+    cluster_deinit(&c);
+}
+
 /* The removed rows must not read as absent keys. */
 TEST(a_hole_fails_reads_until_it_is_filled)
 {

@@ -55,6 +55,7 @@ struct engine_mem {
     struct map warm; /* The set of hashes of keys that were read with block = true. */
     uint64_t gets, misses, ingests;
     bool needs_reopen;
+    bool recalls_damage; /* A scrub before the engine was opened has found some. */
     size_t unerased; /* The running erasure must remove this many of the first items of garbage. */
 };
 
@@ -522,6 +523,7 @@ static uint64_t mem_scrub(struct engine *e, uint64_t *cursor, uint64_t rate,
     struct engine_mem_disk *d = mem_of(e)->disk;
     uint64_t size = 0;
     (void)rate;
+    mem_of(e)->recalls_damage = false;
     pthread_mutex_lock(&d->lock);
     const struct array *a = d->array;
     size_t at = *cursor, end = at + SCRUB_ITEMS < a->count ? at + SCRUB_ITEMS : a->count;
@@ -535,6 +537,11 @@ static uint64_t mem_scrub(struct engine *e, uint64_t *cursor, uint64_t rate,
     *cursor = end < a->count ? end : 0;
     pthread_mutex_unlock(&d->lock);
     return size;
+}
+
+static bool mem_suspects_damage(struct engine *e)
+{
+    return mem_of(e)->recalls_damage;
 }
 
 /* Reports each series of corrupt items as one range. */
@@ -610,6 +617,7 @@ struct engine *engine_mem_open(struct engine_mem_disk *d)
         .due_times = mem_due_times,
         .erase = mem_erase,
         .scrub = mem_scrub,
+        .suspects_damage = mem_suspects_damage,
         .salvage = mem_salvage,
         .repair = mem_repair,
         .close = mem_close,
@@ -618,6 +626,10 @@ struct engine *engine_mem_open(struct engine_mem_disk *d)
     m->engine.ops = &ops;
     m->disk = d;
     remove_damage(d);
+    pthread_mutex_lock(&d->lock);
+    for (size_t i = 0; i < d->array->count; i++)
+        m->recalls_damage |= d->array->item[i]->corrupt == SCRUBBED;
+    pthread_mutex_unlock(&d->lock);
     return &m->engine;
 }
 

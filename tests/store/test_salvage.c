@@ -164,6 +164,28 @@ TEST(a_file_that_becomes_readable_again_is_no_longer_damaged)
     store_deinit(&s);
 }
 
+TEST(known_damage_is_remembered_until_the_file_is_intact_or_removed)
+{
+    for (int is_removed = 0; is_removed < 2; is_removed++) {
+        struct store s;
+        struct range_set lost = {0};
+        store_init(&s, 1);
+        flip(&s, 1, 500);
+        reopen(&s);
+        scrub_all(&s);
+        reopen(&s);
+        assert_true(s.engine->ops->suspects_damage(s.engine));
+        if (!is_removed) flip(&s, 1, 500);
+        assert_int_equal(world_salvage(s.engine, &lost), is_removed ? 0 : -ENOENT);
+        if (is_removed)
+            assert_int_equal(s.engine->ops->repair(s.engine, &(struct engine_source){no_rows}), 0);
+        reopen(&s);
+        assert_false(s.engine->ops->suspects_damage(s.engine));
+        range_set_deinit(&lost);
+        store_deinit(&s);
+    }
+}
+
 /* With these options, RocksDB compacts level 0 at four files. */
 TEST(a_compaction_that_meets_damage_names_the_file_and_stops_no_writes)
 {

@@ -90,6 +90,11 @@ def fill_from_backup(env, advice, nodes):
     ranges = [[int(bound) for bound in part.split("-")] for part in advice.finding["text"].split("slots ")[1].split(", so")[0].split(", ")]
     expect(any(r[0] <= slot <= r[-1] for r in ranges), advice.finding)
     expect(100 in (lost := unreadable(first)) and len(lost) < 10, lost)
+    first.kill()
+    first.start()
+    c.wait_ready()
+    expect(info(first, "engine_files_damaged"), "the restart has forgotten the damage")
+    advice.expect(first, "synod repair --from TARGET")
     c.execute("SET", "later", "kept")
 
     output = advice.synod("repair", "--from", f"{env.dir}/backup", check=True, timeout=200).stdout

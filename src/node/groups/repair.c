@@ -5,6 +5,7 @@
 #include "node/core/rtt.h"
 #include "node/replica/background.h"
 #include "node/groups/repair_source.h"
+#include "node/groups/scrub.h"
 #include "node/replica/replica.h"
 
 #include <inttypes.h>
@@ -135,6 +136,14 @@ bool repair_lacks_only_lost(const struct group *g)
            !needs_more_than(g->rebuild.repair, repair_lost(g));
 }
 
+/* Such a replica counts as damaged from the start, because a healthy one would at once release the
+ * log that an absent member with the last copy needs. */
+static bool may_have_old_damage(const struct group *g)
+{
+    return scrub_has_unlocated_damage(g->node) && repair_is_supported(g->node) &&
+           !g->shard->witness;
+}
+
 /* Returns why the replica is not healthy, or NULL. */
 static const char *damage_of(const struct repair *r)
 {
@@ -145,7 +154,7 @@ static const char *damage_of(const struct repair *r)
     if (r->unreadable.count || !replica_is_whole(g)) return "some of its data is damaged";
     if (g->node->now < r->read_error_until || g->rebuild.map_unreadable)
         return "its data cannot be read from the storage engine";
-    return NULL;
+    return may_have_old_damage(g) ? "some of its data may lie in a damaged file" : NULL;
 }
 
 static void update_health(struct repair *r)
@@ -167,13 +176,14 @@ static void update_health(struct repair *r)
 
 void repair_restart(struct group *g)
 {
-    if (!g->shard || (!g->rebuild.repair && !holes_of(g)->count)) return;
+    bool is_damaged = g->shard && (holes_of(g)->count || may_have_old_damage(g));
+    if (!g->shard || (!g->rebuild.repair && !is_damaged)) return;
     struct repair *r = repair_of(g);
     continue_at(r, (struct bytes){0});
     struct range_set *sets[] = {&r->unreadable, &r->unchecked, &r->doubted, &r->lost};
     for (size_t i = 0; i < COUNT_OF(sets); i++) shard_clip_ranges(sets[i], g->slot_lo, g->slot_hi);
     range_set_deinit(&r->lost_in_pass);
-    if (holes_of(g)->count) update_health(r);
+    if (is_damaged) update_health(r);
 }
 
 void repair_doubt(struct group *g)

@@ -9,6 +9,7 @@
  *
  * Below CLUSTER_VERSION_HOLES, such a replica is rebuilt from a snapshot instead. The file is
  * removed once no replica uses its unreadable rows. */
+#include "node/groups/scrub.h"
 #include "node/groups/groups.h"
 #include "node/core/event_log.h"
 #include "node/groups/repair.h"
@@ -30,6 +31,7 @@ struct scrub {
     struct node *node;
     struct io_work work;
     bool busy, urgent;
+    bool has_unlocated_damage;
     uint64_t at; /* of the next scan */
     enum { INTACT, SALVAGING, SALVAGED } state;
     struct range_set unreadable; /* the result of the last complete salvage */
@@ -44,9 +46,18 @@ struct scrub {
 
 void scrub_init(struct node *n)
 {
-    n->storage.scrub = mem_zalloc(sizeof *n->storage.scrub);
-    n->storage.scrub->node = n;
-    n->storage.scrub->at = io_now(n->io) + io_random(n->io) % PAUSE_MAX;
+    struct engine *e = n->config.engine;
+    struct scrub *s = n->storage.scrub = mem_zalloc(sizeof *s);
+    s->node = n;
+    s->at = io_now(n->io) + io_random(n->io) % PAUSE_MAX;
+    s->salvage_pause = SALVAGE_PAUSE;
+    s->has_unlocated_damage = e && e->ops->suspects_damage && e->ops->suspects_damage(e);
+    if (s->has_unlocated_damage) s->state = SALVAGING;
+}
+
+bool scrub_has_unlocated_damage(const struct node *n)
+{
+    return n->storage.scrub->has_unlocated_damage;
 }
 
 void scrub_free(struct node *n)
@@ -152,6 +163,7 @@ static void salvage_done(void *ctx)
     struct node *n = s->node;
     finish(s);
     if (s->result > 0) return;
+    s->has_unlocated_damage = false;
     s->salvage_at = n->now + s->salvage_pause;
     s->salvage_pause = u64_min(2 * s->salvage_pause, PAUSE_MAX);
     if (s->result && s->result != -ENOENT) {

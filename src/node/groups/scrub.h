@@ -1,0 +1,15 @@
+/* What the repair of a replica needs to know of the node's scrub (scrub.c).
+ *
+ * Threading: event loop only. */
+#ifndef SYNOD_NODE_GROUPS_SCRUB_H
+#define SYNOD_NODE_GROUPS_SCRUB_H
+
+#include <stdbool.h>
+
+struct node;
+
+/* Returns true if the node has started with a file that was known to be damaged, and has not found
+ * the unreadable keys again yet. They may belong to any of its replicas. */
+bool scrub_has_unlocated_damage(const struct node *n);
+
+#endif
