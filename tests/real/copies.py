@@ -4,12 +4,13 @@ network namespace, so a copy has the same configuration and ports as its origina
 """
 import json
 import os
+import pathlib
 import shutil
 import sys
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 import installation
-from harness import Err, Node, expect, main, run, scenario, until
+from harness import Err, Node, Skip, expect, main, run, scenario, until
 from network import Network, move_into_a_namespace
 
 PORT, PEER_PORT = 7000, 17000
@@ -124,6 +125,33 @@ def the_clone_of_a_single_host_serves_but_leaves_the_backup_alone(env):
         clone.kill()
     site.hosts[0].start()
     site.await_service(site.hosts)
+    site.await_backup()
+
+
+@scenario(limit=60, backends=("epoll",))
+def a_loopback_host_on_another_machine_leaves_the_backup_alone_until_the_move_is_confirmed(env):
+    if not any((card.parent / "addr_assign_type").read_text() == "0\n" for card in pathlib.Path("/sys/class/net").glob("*/device")):
+        raise Skip("this machine shows no network card with a permanent address")
+    site = Site(env, 1, names=lambda _: "127.0.0.1").up()
+    site.await_backup()
+    site.copy_disks()
+    files, clone = site.backup_files(), site.others[0]
+    record = os.path.join(clone.dir, "machine")
+    expect(os.path.exists(record), "the host has not recorded its network cards")
+    with open(record, "w", encoding="ascii") as f:
+        f.write("00:00:5e:00:53:01\n")  # The namespaces share their cards, so the record must differ.
+    for _ in range(2):
+        clone.start()
+        site.await_finding(clone, "address-unproven", f"delete {record}")
+        until(60, "the clone serves", lambda: clone.do("FLUSHALL") == b"OK")
+        until(60, "the backup names the cause", lambda: b"another machine" in clone.do("SYNOD", "BACKUP", "STATUS"))
+        expect(site.backup_files() == files, "the clone has changed the backup")
+        clone.kill()
+    os.remove(record)
+    site.hosts[0], site.others[0] = clone.start(), site.hosts[0]
+    site.await_backup()
+    clone.kill()
+    clone.start()
     site.await_backup()
 
 

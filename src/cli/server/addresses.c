@@ -185,6 +185,16 @@ static void own_host(const struct server_options *o, char *out, size_t size)
         host_toward(*o->join ? o->join : "192.0.2.1:9", out, size);
 }
 
+bool addresses_is_loopback(const char *address)
+{
+    struct sockaddr_storage a;
+    socklen_t size;
+    char host[256];
+    if (!resolve(address, &a, &size)) return false;
+    print_host(&a, size, host, sizeof host);
+    return io_is_loopback(host) || strcmp(host, "::1") == 0;
+}
+
 int addresses_check(const struct server_options *o)
 {
     const char *const bound[] = {o->bind_listen, o->bind_peer, o->bind_http};

@@ -23,5 +23,8 @@ int addresses_resolve(struct server_options *o, const char *command, const char 
 int addresses_bind(struct server_options *o, const char *command, const char *hosts);
 /* Returns EXIT_DONE if this machine has the addresses to bind to, and otherwise prints an error. */
 int addresses_check(const struct server_options *o);
+/* Returns true if the host of "host:port" is a loopback address, or a name for one. May block on
+ * DNS. */
+bool addresses_is_loopback(const char *address);
 
 #endif

@@ -14,6 +14,7 @@
 #include "cli/server/fetch.h"
 #include "cli/server/host_file.h"
 #include "cli/server/lanes.h"
+#include "cli/server/machine_file.h"
 #include "cli/server/log_limit.h"
 #include "cli/server/redis_files.h"
 #include "cli/server/security.h"
@@ -690,6 +691,7 @@ static bool server_open(struct server *s, struct server_options *o, char *error,
     close_scratch_engine(s, NULL);
     s->node = node_new(host_io(s->host), &config, error, error_size);
     if (!s->node) return false;
+    machine_file_check(o, s->node);
     encryption_report(&s->encryption, s->node, 0);
     security_end_iteration(&s->security, s->node); /* Revocations precede the first connection. */
     return true;

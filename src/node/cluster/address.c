@@ -21,6 +21,7 @@ struct notice {
 struct address_state {
     bool is_proven;
     bool must_wait;
+    bool is_other_machine;
     bool copy_answers;                   /* the last probe found this disk in another process */
     char moved_from[RING_ADDRESS_BYTES]; /* the host's address before an unconfirmed move, or "" */
     struct peer_probe probe;             /* of this node's own address */
@@ -125,11 +126,29 @@ void address_check_move(struct node *n)
     a->problem.until = UINT64_MAX;
 }
 
+void address_doubt_machine(struct node *n, const char *record)
+{
+    struct address_state *a = n->cluster.address;
+    if (a->moved_from[0]) return;
+    a->is_other_machine = true;
+    a->is_proven = false;
+    set_problem(n,
+                "this host is not backed up, because its data directory comes from another "
+                "machine; stop it if it is a copy; if it has moved, delete %s and restart it",
+                record);
+    a->problem.until = UINT64_MAX;
+}
+
 /* ---- the proof ---- */
+
+static bool awaits_operator(const struct address_state *a)
+{
+    return a->moved_from[0] || a->is_other_machine;
+}
 
 static void note_proof(struct address_state *a)
 {
-    if (a->moved_from[0]) return;
+    if (awaits_operator(a)) return;
     a->is_proven = true;
     a->copy_answers = false;
     a->problem.until = 0;
@@ -174,7 +193,7 @@ void address_on_unreached(struct node *n, uint16_t by)
 {
     struct address_state *a = n->cluster.address;
     node_set_add(&a->unreached_by, by);
-    if (a->copy_answers || a->moved_from[0]) return;
+    if (a->copy_answers || awaits_operator(a)) return;
     set_problem(n,
                 "node %u rejects this node, because the address %s does not lead to it; stop it if "
                 "it is a copy; otherwise correct --announce, DNS or the firewall",
@@ -190,7 +209,7 @@ void address_tick(struct node *n)
 {
     struct address_state *a = n->cluster.address;
     peer_probe_tick(&a->probe);
-    if (a->moved_from[0]) {
+    if (awaits_operator(a)) {
         if (a->must_wait && node_due(n, a->problem.log_at)) notice_log(n, &a->problem);
     } else if (!a->is_proven && n->lifecycle.active && !a->probe.conn && node_due(n, a->probe_at)) {
         peer_probe_start(&a->probe, n->advertised.peer);
@@ -220,7 +239,7 @@ bool address_must_wait(const struct node *n)
 
 bool address_may_be_copy(const struct node *n)
 {
-    return n->cluster.address->moved_from[0] || n->cluster.address->copy_answers;
+    return awaits_operator(n->cluster.address) || n->cluster.address->copy_answers;
 }
 
 bool address_is_proven(const struct node *n)

@@ -22,6 +22,10 @@ struct node;
 void address_init(struct node *n);
 /* Compares the host's address with the map. A lane calls it again once it has joined. */
 void address_check_move(struct node *n);
+/* Records that the data directory comes from another machine, and that the address cannot show
+ * whether this one is a copy. The address then stays unproven until a restart. `record` is the path
+ * of the file that the operator deletes to confirm a move. */
+void address_doubt_machine(struct node *n, const char *record);
 void address_free(struct node *n);
 void address_tick(struct node *n);
 
@@ -31,8 +35,8 @@ bool address_confirms_move(const char *given, const char *from, const char *to);
 
 /* Returns true if this node must neither participate nor connect, until it is restarted. */
 bool address_must_wait(const struct node *n);
-/* Returns true if the address has changed without confirmation, or leads to another process with
- * this node's data directory. */
+/* Returns true if the address or the machine has changed without confirmation, or if the address
+ * leads to another process with this node's data directory. */
 bool address_may_be_copy(const struct node *n);
 bool address_is_proven(const struct node *n);
 /* Returns the peer address for this node's row in the map. An unconfirmed move keeps the old one,
