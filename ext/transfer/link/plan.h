@@ -7,6 +7,7 @@
 #define SYNOD_TRANSFER_LINK_PLAN_H
 
 #include "base/buf.h"
+#include "ext/transfer/link/registration.h"
 #include "cli/client.h"
 #include "redis/command/sites.h"
 #include "redis/encoding/stream_rows.h"
@@ -45,12 +46,6 @@ enum link_state {
 const char *link_state_name(enum link_state state);
 
 #define LINK_AHEAD_UNKNOWN UINT64_MAX /* An ahead_ms that the next read of the time replaces. */
-
-/* The entries before `id` were delivered by `ms`, a time of the destination. */
-struct link_trim {
-    struct stream_id id;
-    uint64_t ms;
-};
 
 /* {0} stands for a missing checkpoint. The hash also has the fields that batch.h names. */
 struct link_checkpoint {

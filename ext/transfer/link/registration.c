@@ -51,12 +51,6 @@ bool registration_on_reply(struct registration *r, const struct client_reply *re
     } else {
         r->is_recorded = true;
         r->recorded_ms = clock_ms();
-        struct link_trim next = {r->trim_next, r->trim_next_ms};
-        struct stream_id due =
-            link_stream_plan_trim(&next, r->position, r->recorded_ms, r->trim_after_ms);
-        if (!stream_id_is_zero(due)) r->trim_due = due;
-        r->trim_next = next.id;
-        r->trim_next_ms = next.ms;
     }
     bool warns = has_failed && !may_pass && !r->has_warned;
     r->has_warned |= warns;

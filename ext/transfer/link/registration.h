@@ -13,19 +13,22 @@
     "delivery continues, but the source has rejected FEED ACK or FEED TRIM, so it may neither "    \
     "monitor this reader nor remove delivered events: %.*s"
 
-/* Set the first three fields and the name, and leave the others 0. */
+/* The entries before `id` were delivered by `ms`, a time of the destination. */
+struct link_trim {
+    struct stream_id id;
+    uint64_t ms;
+};
+
+/* Set the first two fields and the name, and leave the others 0. */
 struct registration {
     const char *feed;
-    uint64_t delay_ms;      /* The lag that is normal for this reader. */
-    uint64_t trim_after_ms; /* 0 if the caller sets trim_due itself. */
+    uint64_t delay_ms; /* The lag that is normal for this reader. */
     char name[FEED_READER_NAME_MAX + 1];
 
     bool finishes_trim; /* The caller sets it before it exits. */
     bool is_recorded, is_trimming, has_warned;
-    struct stream_id position;  /* The id that the last FEED ACK sent. */
-    struct stream_id trim_due;  /* The id for the next trim, or zero. */
-    struct stream_id trim_next; /* With trim_next_ms, a struct link_trim (plan.h). */
-    uint64_t trim_next_ms;
+    struct stream_id position;      /* The id that the last FEED ACK sent. */
+    struct stream_id trim_due;      /* The caller sets the id for the next trim. Zero means none. */
     uint64_t recorded_ms, retry_ms; /* By clock_ms(). */
 };
 

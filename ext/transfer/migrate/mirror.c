@@ -27,6 +27,8 @@
 #define RETRY_MS         500
 /* A server that restarts from its last dump needs old events. Redis saves hourly by default. */
 #define TRIM_AFTER_MS (2 * 3600 * 1000)
+/* The mirror of release 0.13 rejects a checkpoint with a trim, so a rollback must be impossible. */
+#define CLUSTER_VERSION_STORED_TRIM 27
 
 /* The header of an event in the window. Its step follows. */
 struct held_event {
@@ -49,6 +51,7 @@ struct mirror_reader {
     struct stream_id last;              /* The last entry that was read. */
     uint64_t marker_ms, marker_read_ms; /* The newest marker, and clock_ms() at its arrival. */
     uint64_t read_count;
+    bool stores_trim;
 
     struct copy copy[2 * MIRROR_KEYS_MAX]; /* The index is the token minus first_token. */
     size_t copies, awaited, held;
@@ -117,7 +120,7 @@ bool mirror_acknowledge(struct mirror *m, struct client *synod, bool has_backlog
 {
     struct registration *own = &m->registration;
     if (!own->feed) {
-        *own = (struct registration){MIRROR_FEED, .trim_after_ms = TRIM_AFTER_MS};
+        own->feed = MIRROR_FEED;
         registration_set_name(own, bytes_str(m->sides->source->name));
     }
     while (registration_send(own, synod, m->checkpoint.position, has_backlog)) {
@@ -407,6 +410,20 @@ static bool scan(struct mirror *m, struct mirror_batch *b, struct mirror_checkpo
     return true;
 }
 
+/* The checkpoint has the next trim, so that a restart does not postpone it. */
+static bool commit_and_plan_trim(struct mirror *m, const struct mirror_batch *b,
+                                 struct mirror_checkpoint next)
+{
+    struct link_trim trim = m->trim;
+    struct stream_id due =
+        link_stream_plan_trim(&trim, next.position, (uint64_t)clock_wall_ms(), TRIM_AFTER_MS);
+    if (m->reader->stores_trim) next.trim = trim;
+    if (!mirror_commit(m, b, next)) return false;
+    m->trim = trim;
+    if (!stream_id_is_zero(due)) m->registration.trim_due = due;
+    return true;
+}
+
 bool mirror_advance(struct mirror *m)
 {
     struct mirror_reader *f = m->reader;
@@ -424,7 +441,7 @@ bool mirror_advance(struct mirror *m)
     if (!is_due || (more && f->window.size < BATCH_BYTES)) return true;
     bool good = !scans || scan(m, &b, &next);
     take_events(f, takes_all, &b, &next);
-    good = good && mirror_commit(m, &b, next);
+    good = good && commit_and_plan_trim(m, &b, next);
     buf_deinit(&b.steps);
     return good && (m->is_switching || mirror_acknowledge(m, f->synod, more || takes_all));
 }
@@ -458,6 +475,15 @@ static bool commit_step(struct mirror *m, enum mirror_step step, struct mirror_c
     return good;
 }
 
+/* Returns 0 if the user may not run INFO. */
+static uint64_t read_cluster_version(struct mirror *m)
+{
+    uint64_t version;
+    const struct client_reply *r = sides_call(m->sides, "INFO server");
+    return r && link_number_parse(source_info_field(r->text, "cluster_version"), &version) ? version
+                                                                                           : 0;
+}
+
 static bool open_reader(struct mirror *m, const struct mirror_checkpoint *c)
 {
     struct mirror_reader *f = m->reader = mem_zalloc(sizeof *f);
@@ -466,6 +492,8 @@ static bool open_reader(struct mirror *m, const struct mirror_checkpoint *c)
     f->marker_ms = c->complete_ms;
     f->marker_read_ms = clock_ms();
     f->read_count = 16;
+    f->stores_trim = read_cluster_version(m) >= CLUSTER_VERSION_STORED_TRIM;
+    if (c->trim.ms) m->trim = c->trim;
     if (getrandom(&f->first_token, sizeof f->first_token, 0) != sizeof f->first_token)
         return mirror_fail(m, MIRROR_STOP, "cannot get random numbers from the kernel");
     f->first_token >>= 2;

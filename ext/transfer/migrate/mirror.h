@@ -29,6 +29,7 @@ struct mirror_checkpoint {
     uint64_t scan_db, scan_cursor;
     uint64_t evicted_keys, has_evicted; /* The server's counter, and 1 once that has risen. */
     struct fence_settings open;         /* The settings that the switch restores. */
+    struct link_trim trim; /* By the process's clock. The text omits it while it is zero. */
 };
 
 enum mirror_failure {
@@ -76,6 +77,7 @@ struct mirror {
     /* mirror.c */
     struct mirror_reader *reader;
     struct registration registration;
+    struct link_trim trim; /* The next one, even if the checkpoint cannot store it. */
 };
 
 bool mirror_fail(struct mirror *m, enum mirror_failure failure, const char *format, ...)

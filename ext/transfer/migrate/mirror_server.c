@@ -10,11 +10,12 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#define LISTED_KEYS        10
-#define STEP_ARGS          5
-#define CHECKPOINT_NUMBERS (sizeof(struct mirror_checkpoint) / sizeof(uint64_t))
-#define TEXT(number)       #number
-#define TEXT_OF(macro)     TEXT(macro)
+#define LISTED_KEYS         10
+#define STEP_ARGS           5
+#define CHECKPOINT_NUMBERS  (sizeof(struct mirror_checkpoint) / sizeof(uint64_t))
+#define NUMBERS_BEFORE_TRIM (offsetof(struct mirror_checkpoint, trim) / sizeof(uint64_t))
+#define TEXT(number)        #number
+#define TEXT_OF(macro)      TEXT(macro)
 
 #define SCRIPT_KEYS                                                                                \
     "local C, S, R = '" MIRROR_KEY "', '" MIRROR_KEY ":stale', '" MIRROR_KEY ":refused'\n"
@@ -139,13 +140,14 @@ static void checkpoint_format(const struct mirror_checkpoint *c, struct buf *out
 {
     uint64_t n[CHECKPOINT_NUMBERS];
     memcpy(n, c, sizeof n);
-    for (size_t i = 0; i < CHECKPOINT_NUMBERS; i++) buf_printf(out, "%" PRIu64 " ", n[i]);
+    size_t count = c->trim.ms ? CHECKPOINT_NUMBERS : NUMBERS_BEFORE_TRIM;
+    for (size_t i = 0; i < count; i++) buf_printf(out, "%" PRIu64 " ", n[i]);
 }
 
 static bool checkpoint_parse(struct bytes text, struct mirror_checkpoint *c)
 {
-    uint64_t n[CHECKPOINT_NUMBERS];
-    for (size_t i = 0; i < CHECKPOINT_NUMBERS; i++) {
+    uint64_t n[CHECKPOINT_NUMBERS] = {0};
+    for (size_t i = 0; i < CHECKPOINT_NUMBERS && (text.size || i != NUMBERS_BEFORE_TRIM); i++) {
         const uint8_t *end = text.size ? memchr(text.data, ' ', text.size) : NULL;
         size_t size = end ? (size_t)(end - text.data) : 0;
         if (!link_number_parse(bytes_of(text.data, size), &n[i])) return false;

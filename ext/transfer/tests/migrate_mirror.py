@@ -357,6 +357,24 @@ def a_mirror_is_registered_from_its_promotion_on_and_holds_no_erasure_back(env):
     expect([r[1] for r in node.do("FEED", "READERS", "mirror")] == [b"current"])
 
 
+@scenario(60)
+def a_feed_is_trimmed_by_mirrors_that_each_run_for_less_than_two_hours(env):
+    server, cluster = Server(env, REDIS_7), small_cluster(env)
+    node, mirror = cluster.any(), promote(env, cluster, server).start()
+    node.do("MSET", *(x for i in range(2500) for x in (f"k:{i}", i)))
+    mirror.wait_current(server)
+    expect(node.do("XLEN", "__feed__:mirror") > 2500, "the events were trimmed on delivery")
+    for _ in range(2):
+        mirror.kill()
+        with server.conn() as c:  # Two hours pass. The checkpoint ends with the time of the next trim.
+            *rest, planned_ms = c.do("GET", "synod:mirror").split()
+            older = b" ".join([*rest, b"%d " % (int(planned_ms) - 7200000)])
+            fence = c.do("CONFIG", "GET", "min-replicas-to-write")
+            c.pipeline([("CONFIG", "SET", fence[0], 0), ("SET", "synod:mirror", older), ("CONFIG", "SET", *fence)])
+        mirror.start().wait_current(server)
+    until(30, "the feed is trimmed", lambda: node.do("XLEN", "__feed__:mirror") < 2500)
+
+
 @scenario(120, real_timers=True)
 def mistakes_change_nothing(env):
     server, cluster, other = Server(env, REDIS_7), small_cluster(env), small_cluster(env)
