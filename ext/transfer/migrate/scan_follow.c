@@ -369,6 +369,9 @@ static enum follow_end copy_indexes(struct scan *s)
 {
     struct buf now = {0};
     bool good = indexes_read(s->sides->master[0].client, &now, s->sides->error);
+    if (good && now.size && !s->indexes.size)
+        migrate_log("warning: the aliases of indexes are not copied from FT.INFO; if the source "
+                    "has any, add them with FT.ALIASADD after the promotion");
     if (good && !bytes_equal(buf_bytes(&now), buf_bytes(&s->indexes))) {
         struct client *c = sides_attach(s->sides, s->control->run);
         good = c && sides_select(s->sides, c, 0, &(bool){0}) &&

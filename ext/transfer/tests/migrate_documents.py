@@ -191,6 +191,7 @@ def a_migration_from_valkey_applies_the_rules_of_its_module(env):
 @scenario(tag="background")
 def a_migration_by_scan_follows_the_definitions(env):
     source, node, migration = follow(env, REDIS_7, "--scan")
+    expect("FT.ALIASADD" in migration.output(), migration.output())
     define(source, rs=VALKEY_INFO, unclear="{}")
     migration.wait("the index is replaced", lambda: 'index "unclear" is not copied' in migration.output())
     expect(indexes(node) == [b"rs"] and found(node, "rs", "@t:{red}") == [b"doc:1", b"doc:2"])
