@@ -25,8 +25,9 @@ static const char group_usage[] =
     "After the loss of a majority, use `synod recover`. `group recover --in-place` is a last\n"
     "resort for a cluster without a backup whose data fits on no host. It may leave transactions\n"
     "incomplete. The node that owns DIR must be stopped. Recover each group from the directory\n"
-    "with the highest ballot and last position, and repeat that for each lane. Never start the\n"
-    "other replicas' nodes with their old data again.\n";
+    "with the highest ballot and last position, and repeat that for each lane. Stop the other\n"
+    "replicas' nodes first, and never start them with their old data again. A majority of them\n"
+    "would serve that data, and could displace the recovered replica.\n";
 
 static int group_list(struct client **c, const char *at)
 {

@@ -281,7 +281,7 @@ static void check_alert(struct backup_workload *b)
 static void note_released_log(struct backup_workload *b, const struct node *n)
 {
     b->released_for_space |= backup_of(n) && backup_of(n)->logs.released_for_space;
-    /* A known fault: a new replica replaces the unarchived log of the node's former replica. */
+    /* A new replica replaces the unarchived log of the node's former replica. */
     uint64_t *seen = &b->replaced_at[node_position(n->identity.node)];
     if (!backup_of(n) || !backup_of(n)->logs.replaced_at || backup_of(n)->logs.replaced_at == *seen)
         return;
