@@ -76,6 +76,7 @@
 #define CACHE_SPARE           (32u << 20)
 #define ROW_LARGE             (16u << 10)
 #define DAMAGED_MAX           64u
+#define UNUSED_STORED_KEY     BYTES("\xff\xff\xff~") /* It follows all system keys. */
 #define SALVAGE_STEP_BYTES    (32u << 20)
 #define SALVAGE_KEY_BYTES     (2u << 20) /* The keys whose rows one ingestion writes again. */
 /* RocksDB compacts level 0 itself at this many files, when the merges have fallen behind. */
@@ -176,12 +177,18 @@ static uint32_t damaged_find(const struct engine_rocks *r, uint64_t file)
     return i;
 }
 
-/* RocksDB names the file of a failed read only in the text of its error. */
-static void note_suspect(struct engine_rocks *r, const char *text)
+/* Returns the number of the file in which a read has failed, or 0. RocksDB reports it only in the
+ * text of its error. */
+static uint64_t file_of_error(const char *text)
 {
     const char *name = strstr(text, ".sst");
     while (name && name > text && name[-1] >= '0' && name[-1] <= '9') name--;
-    uint64_t file = name ? strtoull(name, NULL, 10) : 0;
+    return name ? strtoull(name, NULL, 10) : 0;
+}
+
+static void note_suspect(struct engine_rocks *r, const char *text)
+{
+    uint64_t file = file_of_error(text);
     pthread_mutex_lock(&r->lock);
     if (file && damaged_find(r, file) == r->damaged_count && r->damaged_count < DAMAGED_MAX)
         r->suspect = file;
@@ -1125,6 +1132,13 @@ static void ingest_verify(struct ingest *g, size_t first)
     }
 }
 
+static void ingest_move_to_front(struct ingest *g, size_t index)
+{
+    char *file = g->file[index];
+    memmove(g->file + 1, g->file, index * sizeof *g->file);
+    g->file[0] = file;
+}
+
 /* Puts a cover file (rocks_gate.h) in front of the batch's files. */
 static void ingest_cover(struct ingest *g)
 {
@@ -1139,9 +1153,40 @@ static void ingest_cover(struct ingest *g)
     if (!g->error) rocksdb_sstfilewriter_delete(w.sst, last.data, last.size, &g->error);
     ingest_finish(g, &w);
     ingest_verify(g, g->count - 1);
-    char *cover = g->file[g->count - 1];
-    memmove(g->file + 1, g->file, (g->count - 1) * sizeof *g->file);
-    g->file[0] = cover;
+    ingest_move_to_front(g, g->count - 1);
+}
+
+static void ingest_files(struct ingest *g)
+{
+    if (g->count && !g->error)
+        rocksdb_ingest_external_file(g->engine->db, (const char *const *)g->file, g->count,
+                                     g->engine->ingest_options, &g->error);
+}
+
+static bool file_is_live(struct engine_rocks *r, uint64_t number);
+
+/* RocksDB chooses a new file's level by seeking its first key in the stored files, so one bad block
+ * can reject a batch for ever (findings/rocksdb-ingest-reads-stored-blocks.sh). Two cases go to
+ * level 0 without such a read. In RocksDB 7.8, these are overlapping files while a snapshot exists.
+ * Version 9.10 puts each overlapping file above the previous one, until it reaches level 0. */
+static void ingest_above_damage(struct ingest *g)
+{
+    struct engine_rocks *r = g->engine;
+    size_t own = g->count;
+    rocks_note_error(r, "ingest", g->error);
+    note_suspect(r, g->error);
+    rocksdb_free(g->error);
+    g->error = NULL;
+    for (int i = 0; i <= ROCKS_LEVELS && !g->error; i++) {
+        struct writer w = {0};
+        ingest_stored(g, &w, UNUSED_STORED_KEY, (struct bytes){0}, true);
+        ingest_finish(g, &w);
+    }
+    ingest_verify(g, own);
+    while (own < g->count) ingest_move_to_front(g, own++);
+    const rocksdb_snapshot_t *snapshot = rocksdb_create_snapshot(r->db);
+    ingest_files(g);
+    rocksdb_release_snapshot(r->db, snapshot);
 }
 
 /* Adds the files to the store, and publishes `next` unless it is NULL. */
@@ -1157,9 +1202,10 @@ static int ingest_commit(struct ingest *g, struct rocks_view *next)
     bool entered = rocks_gate_enter(r->db, g->extent, g->count);
     if (!entered) ingest_cover(g);
     if (next) rocks_views_freeze(r->views);
-    if (g->count && !g->error)
-        rocksdb_ingest_external_file(r->db, (const char *const *)g->file, g->count,
-                                     r->ingest_options, &g->error);
+    ingest_files(g);
+    if (g->error && !strstr(g->error, "/" INGEST_DIR "/") &&
+        file_is_live(r, file_of_error(g->error)))
+        ingest_above_damage(g);
     if (next) rocks_views_publish(r->views, g->error ? NULL : next);
     if (entered) rocks_gate_leave();
     return 0;

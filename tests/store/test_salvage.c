@@ -181,3 +181,44 @@ TEST(a_compaction_that_meets_damage_names_the_file_and_stops_no_writes)
     assert_non_null(strstr(damage.description, "is damaged"));
     store_deinit(&s);
 }
+
+static bool next_single_write(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
+{
+    struct store *s = ctx;
+    if (s->version[s->at] == s->batch) return false;
+    s->version[s->at] = s->batch;
+    *key = key_of(s, s->at);
+    *value = value_of(s, s->at);
+    *deleted = false;
+    return true;
+}
+
+/* RocksDB seeks the first key of a new file in the stored ones, to choose its level. */
+TEST(a_batch_that_begins_in_a_bad_block_is_stored_and_names_the_file)
+{
+    for (size_t file = 0; file < 3; file++) {
+        struct store s;
+        struct range_set lost = {0};
+        SCOPED_BUF got = {0};
+        store_init(&s, 1);
+        flip(&s, file, 500);
+        reopen(&s);
+        for (s.at = 0; engine_get(s.engine, key_of(&s, s.at), true, &got) != ENGINE_E_IO;) s.at++;
+        reopen(&s);
+        uint32_t written = s.at;
+        s.batch++;
+        assert_int_equal(engine_ingest(s.engine, &(struct engine_source){next_single_write, &s}),
+                         0);
+        assert_true(s.engine->ops->suspects_damage(s.engine));
+        reopen(&s);
+        assert_int_equal(engine_get(s.engine, key_of(&s, written), true, &got), ENGINE_FOUND);
+        assert_true(bytes_equal(buf_bytes(&got), value_of(&s, written)));
+        scrub_all(&s);
+        assert_int_equal(world_salvage(s.engine, &lost), 0);
+        assert_int_equal(s.engine->ops->repair(s.engine, &(struct engine_source){no_rows}), 0);
+        reopen(&s);
+        assert_in_range(check_keys(&s, &lost), 1, KEYS / 10);
+        range_set_deinit(&lost);
+        store_deinit(&s);
+    }
+}
