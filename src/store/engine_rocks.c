@@ -73,6 +73,7 @@
 /* The least size of a dropped range doubles with each this many entries of the map, which bounds
  * the map. */
 #define DROP_DOUBLING_ENTRIES 64
+#define DROP_DAMAGE_DOUBLINGS 8 /* Until then, an unreadable range of any size is dropped. */
 #define CACHE_SPARE           (32u << 20)
 #define ROW_LARGE             (16u << 10)
 #define DAMAGED_MAX           64u
@@ -1246,13 +1247,27 @@ static int ingest_batch(struct engine_rocks *r, struct engine_source *source,
 
 /* ---- dropping ranges ---- */
 
-/* Deleting the keys of a range one by one fails if a part of it is unreadable. */
-static bool is_worth_dropping(struct engine_rocks *r, const struct planes *p,
+static bool is_readable(struct engine_rocks *r, struct rocks_view *view, struct engine_range range)
+{
+    struct bytes key, value;
+    enum engine_result result;
+    struct engine_iter *it =
+        iter_make(r, &(struct engine_snapshot){view}, range, read_options_new(true));
+    while ((result = iter_step(it, &key, &value)) == ENGINE_FOUND) continue;
+    rocks_iter_free(it);
+    return result == ENGINE_ABSENT;
+}
+
+/* Deleting the keys of a range one by one fails if a part of it is unreadable. Other small ranges
+ * must leave room in the map for these, because no garbage is compacted while a file is damaged. */
+static bool is_worth_dropping(struct engine_rocks *r, struct rocks_view *view,
                               struct engine_range range)
 {
+    const struct planes *p = &view->planes;
     size_t doublings = (p->garbage_count + p->span_count / 8) / DROP_DOUBLING_ENTRIES;
-    if (!doublings && has_damage(r)) return true;
-    return doublings < 32 && bytes_in(r, p, range) + 1 >= (uint64_t)r->drop_bytes_min << doublings;
+    if (doublings < 32 && bytes_in(r, p, range) + 1 >= (uint64_t)r->drop_bytes_min << doublings)
+        return true;
+    return doublings < DROP_DAMAGE_DOUBLINGS && has_damage(r) && !is_readable(r, view, range);
 }
 
 static bool has_large_wipe(struct engine_rocks *r, const struct engine_source *source)
@@ -1260,7 +1275,7 @@ static bool has_large_wipe(struct engine_rocks *r, const struct engine_source *s
     struct rocks_view *view = rocks_views_hold(r->views, NULL);
     bool large = false;
     for (size_t i = 0; i < source->wipe_count - source->spared_count && !large; i++)
-        large = is_worth_dropping(r, &view->planes, source->wipe[i]);
+        large = is_worth_dropping(r, view, source->wipe[i]);
     view_release(r, view);
     return large;
 }
@@ -1288,7 +1303,7 @@ static int ingest_dropping(struct engine_rocks *r, struct engine_source *source)
     struct rocks_view *next = rocks_views_fork(r->views);
     uint8_t lo[ROCKS_BOUND_BYTES];
     for (size_t i = 0; i < source->wipe_count - source->spared_count; i++)
-        if (is_worth_dropping(r, &next->planes, source->wipe[i]))
+        if (is_worth_dropping(r, next, source->wipe[i]))
             (void)planes_drop(&next->planes, droppable_part(source->wipe[i], lo));
     int error = ingest_batch(r, source, next);
     (void)rocks_views_release(r->views, next);

@@ -222,3 +222,28 @@ TEST(a_batch_that_begins_in_a_bad_block_is_stored_and_names_the_file)
         store_deinit(&s);
     }
 }
+
+static int wipe_keys(struct store *s, uint32_t first, uint32_t end)
+{
+    SCOPED_BUF lo = buf_copy(key_of(s, first));
+    struct engine_range range = {buf_bytes(&lo), key_of(s, end)};
+    memset(s->version + first, 0, (end - first) * sizeof *s->version);
+    return engine_ingest(s->engine, &(struct engine_source){no_rows, NULL, &range, 1});
+}
+
+/* Such a range must be dropped, and the map has room for only a few small ranges. */
+TEST(a_small_range_with_a_bad_block_can_be_wiped_after_many_readable_ones)
+{
+    struct store s;
+    SCOPED_BUF got = {0};
+    uint32_t bad = 0;
+    store_init(&s, 1);
+    flip(&s, 2, 500);
+    reopen(&s);
+    scrub_all(&s);
+    while (engine_get(s.engine, key_of(&s, bad), true, &got) != ENGINE_E_IO) bad++;
+    for (uint32_t i = 0; i < 64; i++) assert_int_equal(wipe_keys(&s, 10 * i, 10 * i + 5), 0);
+    assert_int_equal(wipe_keys(&s, bad - 100, bad + 200), 0);
+    assert_int_equal(check_keys(&s, &(struct range_set){0}), 0);
+    store_deinit(&s);
+}
