@@ -1,15 +1,15 @@
 #!/usr/bin/env python3
-"""Opens the data directories of a cluster of synod 0.13, because every later release must be able to.
+"""Opens the data directories of clusters of earlier releases, because every later release must be able to.
 
 Usage: open_release.py SYNOD
-       open_release.py SYNOD --only record    replace the archive; only for synod 0.13
+       open_release.py SYNOD --only record    add the archive of this release, if it has none
 
-The archive has three nodes that were stopped with SIGTERM. Node 3 was stopped first, so it must
-catch up from log entries that 0.13 wrote, including those of cross-group transactions. A JSON file
+An archive has three nodes that were stopped with SIGTERM. Node 3 was stopped first, so it must
+catch up from log entries that the release wrote, including those of cross-group transactions. A JSON file
 has read commands with the replies of the original cluster. As in restore_release.py, no reply
 depends on the date.
 
-A second archive has a cluster that the release before 0.13 wrote, and whose upgrade 0.13 finished. It
+One archive has a cluster that the release before 0.13 wrote, and whose upgrade 0.13 finished. It
 still has rows in formats that 0.13 no longer writes.
 """
 import json
@@ -21,10 +21,10 @@ import sys
 import tarfile
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import Err, Skip, expect, main, require_extension, reserve_ports, run, scenario, until
-from restore_release import contents, replies_to, without_owner, write
+from harness import Err, expect, main, require_extension, reserve_ports, scenario, until
+from restore_release import contents, new_archive, replies_to, without_owner, write
 
-ARCHIVE = pathlib.Path(__file__).resolve().parents[1] / "previous_version/release-0.13.tar.xz"
+ARCHIVES = pathlib.Path(__file__).resolve().parents[1] / "previous_version"
 # The nodes find each other at the addresses in their cluster map.
 ADDRESSES = [(f"127.0.12.{i}", 7390) for i in (1, 2, 3)]
 TOKEN = ("IDEMPOTENT", "token", "INCR", "once")
@@ -74,12 +74,18 @@ def open_and_compare(env, path):
 
 @scenario(limit=120, backends=("epoll",), tag="ci")
 def the_data_directories_of_the_first_supported_release_are_opened(env):
-    open_and_compare(env, ARCHIVE)
+    open_and_compare(env, ARCHIVES / "release-0.13.tar.xz")
+
+
+@scenario(limit=120, backends=("epoll",), tag="ci")
+def the_data_directories_of_release_1_0_are_opened(env):
+    require_extension("bloom")
+    open_and_compare(env, ARCHIVES / "release-1.0.tar.xz")
 
 
 @scenario(limit=120, backends=("epoll",))
 def a_cluster_that_was_upgraded_to_that_release_is_opened_and_shows_its_slots_until_the_operator_decides(env):
-    n = open_and_compare(env, ARCHIVE.with_name("release-0.13-upgraded.tar.xz")).any()
+    n = open_and_compare(env, ARCHIVES / "release-0.13-upgraded.tar.xz").any()
     expect(isinstance(n.do("CLUSTER", "SLOTS"), list), "cluster clients are locked out")
     expect(n.do("CONFIG", "SET", "cluster-clients", "no") == b"OK" and isinstance(n.do("CLUSTER", "SLOTS"), Err))
 
@@ -92,10 +98,7 @@ def without_diagnostics(member):
 
 @scenario(limit=300, backends=("epoll",))
 def record_the_archive(env):
-    if env.options.only != "record":
-        raise Skip("runs only with --only record")
-    version = run([env.synod, "version"], check=True).stdout.split()[1]
-    expect(version.startswith("0.13."), f"synod {version} must open the archive of 0.13, not replace it")
+    destination = new_archive(env, ARCHIVES)
     c = cluster_at_recorded_addresses(env).up()
     (base_writes, base_reads), (log_writes, log_reads) = contents("base"), contents("log")
     write(c, [*base_writes, ("SELECT", 2), ("SET", "flushed", 1)])
@@ -118,7 +121,7 @@ def record_the_archive(env):
         expect(not any(isinstance(reply, Err) for reply in unfinished.pipeline([("BEGIN",), ("MSET", "{a}open", 1, "{b}open", 1)])))
         c.down()
     pathlib.Path(c.dir, "reads.json").write_text(json.dumps(list(zip(reads, replies))))
-    with tarfile.open(ARCHIVE, "w:xz", preset=9) as archive:
+    with tarfile.open(destination, "w:xz", preset=9) as archive:
         for name in ("reads.json", *(os.path.basename(n.dir) for n in c.nodes)):
             archive.add(os.path.join(c.dir, name), name, filter=without_diagnostics)
 

@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
-"""Restores backups that synod 0.13 wrote, because every later release must be able to (G27).
+"""Restores backups that earlier releases wrote, because every later release must be able to (G27).
 
 Usage: restore_release.py SYNOD
-       restore_release.py SYNOD --only record    replace the archive; only for synod 0.13
+       restore_release.py SYNOD --only record    add the archive of this release, if it has none
 
-The archive has a plain backup, an encrypted one and its key. For each backup, a JSON file has the
+An archive has a plain backup, an encrypted one and its key. For each backup, a JSON file has the
 restore point, and read commands with the replies of the original cluster at that point. No reply
 depends on the date: expiry times are absolute and centuries away, and the replies of idempotency
 tokens, which last a day, are not compared.
@@ -20,7 +20,8 @@ sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import Err, Skip, expect, main, require_extension, run, scenario, until
 from restore import SMALL, backed_up_cluster, full_backup, restore, wait_point
 
-ARCHIVE = pathlib.Path(__file__).resolve().parents[1] / "backup/release-0.13.tar.xz"
+ARCHIVES = pathlib.Path(__file__).resolve().parents[1] / "backup"
+RELEASE = "1.0"  # The program writes the formats of this release.
 EXPIRY_MS = 2**43  # in the year 2248
 UNORDERED = ("KEYS", "SMEMBERS", "HKEYS")
 
@@ -37,9 +38,9 @@ def replies_to(node, commands):
             for command, reply in zip(commands, replies)]
 
 
-def restore_and_compare(env, name):
+def restore_and_compare(env, release, name):
     require_extension("search")
-    with tarfile.open(ARCHIVE) as archive:
+    with tarfile.open(ARCHIVES / f"release-{release}.tar.xz") as archive:
         archive.extractall(env.dir)
     recorded = json.loads(pathlib.Path(env.dir, f"{name}.json").read_text())
     source = [f"{env.dir}/{name}", *key_options(env.dir, name)]
@@ -56,12 +57,24 @@ def restore_and_compare(env, name):
 
 @scenario(backends=("epoll",), tag="ci")
 def a_backup_of_the_first_supported_release_is_restored(env):
-    restore_and_compare(env, "plain")
+    restore_and_compare(env, "0.13", "plain")
 
 
 @scenario(backends=("epoll",))
 def an_encrypted_backup_of_the_first_supported_release_is_restored(env):
-    restore_and_compare(env, "encrypted")
+    restore_and_compare(env, "0.13", "encrypted")
+
+
+@scenario(backends=("epoll",))
+def a_backup_of_release_1_0_is_restored(env):
+    require_extension("bloom")
+    restore_and_compare(env, "1.0", "plain")
+
+
+@scenario(backends=("epoll",), tag="ci")
+def an_encrypted_backup_of_release_1_0_is_restored(env):
+    require_extension("bloom")
+    restore_and_compare(env, "1.0", "encrypted")
 
 
 # ---- making the archive ----
@@ -77,12 +90,14 @@ def values(p, size):
               ("JSON.NUMINCRBY", f"{p}:json", "$.n", 1),
               *(("XADD", f"{p}:stream", f"{i + 1}-1", "field", item) for i, item in enumerate(items[:150])),
               ("XGROUP", "CREATE", f"{p}:stream", "workers", 0), ("XREADGROUP", "GROUP", "workers", "first", "COUNT", 2, "STREAMS", f"{p}:stream", ">"),
-              ("XACK", f"{p}:stream", "workers", "1-1"), ("PEXPIREAT", f"{p}:list", EXPIRY_MS + 1)]
+              ("XACK", f"{p}:stream", "workers", "1-1"), ("PEXPIREAT", f"{p}:list", EXPIRY_MS + 1),
+              ("BF.MADD", f"{p}:bloom", *items), ("HSET", f"{p}:ordered", "z", 1, "a", 2, "m", 3)]
     reads = [("GET", f"{p}:string"), ("PFCOUNT", f"{p}:hll"), ("LRANGE", f"{p}:list", 0, -1), ("SMEMBERS", f"{p}:set"),
              ("ZRANGE", f"{p}:zset", 0, -1, "WITHSCORES"), ("HKEYS", f"{p}:hash"), ("HMGET", f"{p}:hash", *numbered[::2]),
              ("HPEXPIRETIME", f"{p}:hash", "FIELDS", 2, "expiring", "0.0"), ("JSON.GET", f"{p}:json"),
              ("XRANGE", f"{p}:stream", "-", "+"), ("XPENDING", f"{p}:stream", "workers"),
-             ("PEXPIRETIME", f"{p}:list"), ("PEXPIRETIME", f"{p}:set")]
+             ("PEXPIRETIME", f"{p}:list"), ("PEXPIRETIME", f"{p}:set"),
+             ("BF.MEXISTS", f"{p}:bloom", "absent", *items[:20]), ("BF.INFO", f"{p}:bloom"), ("HGETALL", f"{p}:ordered")]
     return writes, reads
 
 
@@ -138,19 +153,25 @@ def without_owner(member):
     return member
 
 
-@scenario(limit=300, backends=("epoll",), real_timers=True)
-def record_the_archive(env):
+def new_archive(env, folder):
+    """Returns the path for the archive of this release."""
     if env.options.only != "record":
         raise Skip("runs only with --only record")
-    version = run([env.synod, "version"], check=True).stdout.split()[1]
-    expect(version.startswith("0.13."), f"synod {version} must restore the archive of 0.13, not replace it")
+    path = folder / f"release-{RELEASE}.tar.xz"
+    expect(not path.exists(), f"later programs must read {path.name}, not replace it; for a new release, raise RELEASE")
+    return path
+
+
+@scenario(limit=300, backends=("epoll",), real_timers=True)
+def record_the_archive(env):
+    destination = new_archive(env, ARCHIVES)
     folder = pathlib.Path(env.dir, "archive")
     folder.mkdir()
     (folder / "master.key").write_text(run([env.synod, "key", "generate"], check=True).stdout)
     (folder / "master.key").chmod(0o600)
     for name in ("plain", "encrypted"):
         record(env, folder, name)
-    with tarfile.open(ARCHIVE, "w:xz") as archive:
+    with tarfile.open(destination, "w:xz") as archive:
         for path in sorted(folder.iterdir()):
             archive.add(path, path.name, filter=without_owner)
 
