@@ -112,6 +112,9 @@ if is_variable('synod')
     test('real/' + name, python3, args: [files(name + '.py'), synod, more], kwargs: real_test + {'suite': tags})
   endforeach
 
+  test('real/interface', python3, args: [files('interface.py'), synod, '--io', 'epoll'],
+    kwargs: real_test + {'depends': [config_reference, info_reference]})
+
   # The tests above fix their number of groups. These repeat some of them on the default layout, which
   # has one group. A text selects scenarios by name.
   foreach name, only : {'clients': '', 'apps': '', 'engines': '', 'queues': '', 'scripts': '', 'dumps': '', 'jobs': '', 'job_cli': '',
