@@ -13,6 +13,8 @@
 #define PREFETCH_NS_MIN 16000u
 /* Bytes of values per prefetch. They must fit in the engine's cache. */
 #define PREFETCH_BYTES (4u << 20)
+/* A chunk whose keyspace events reached the limit of a command would be refused each time. */
+#define CHUNK_MESSAGE_BYTES (4u << 20)
 
 /* ---- hints ---- */
 
@@ -214,7 +216,8 @@ static bool chunk_add_row(void *ctx, struct bytes row, struct bytes value)
 
 static bool chunk_is_spent(const struct chunk *c, const struct view *v)
 {
-    return c->cost_ns + v->work >= c->budget_ns || v->effects.size > v->effects_max / 4;
+    return c->cost_ns + v->work >= c->budget_ns || v->effects.size > v->effects_max / 4 ||
+           v->messages.size > CHUNK_MESSAGE_BYTES;
 }
 
 static void chunk_delete_rows(struct chunk *c, struct view *v)
