@@ -1838,6 +1838,26 @@ TEST(a_node_with_another_master_key_or_none_is_reported_and_uploads_nothing, CI)
     }
 }
 
+/* Seed 26416405. One of the two positions wins the election while the held leader is away. */
+TEST(a_coordinator_without_the_key_keeps_the_hold_of_another_leader, CI)
+{
+    for (int i = 0; i < 2; i++) {
+        struct fixture t;
+        const char *digits[3] = {"1", "1", "1"};
+        digits[i] = "2";
+        start_with_keys(&t, digits);
+        cluster_run(&t.c, 3000);
+        client_check(client_open(&t.c, 2), "SYNOD GROUP TRANSFER 0 3", "+OK\r\n");
+        AWAIT(&t, t.c.member[2].node->group[0]->leading);
+        cluster_kill(&t.c, 2);
+        AWAIT(&t, t.c.member[1 - i].node->group[0]->leading);
+        cluster_start(&t.c, 2);
+        AWAIT(&t, t.c.member[2].node->group[0]->leading);
+        assert_true(t.c.member[2].node->group[0]->row.hold.leader_until_ms);
+        stop(&t);
+    }
+}
+
 TEST(the_status_names_a_former_master_key_until_its_restore_points_are_pruned)
 {
     struct fixture t;

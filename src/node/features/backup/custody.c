@@ -9,6 +9,7 @@
 
 #include "crypto/keyring.h"
 #include "node/cluster/cluster.h"
+#include "node/replica/replica.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -242,11 +243,14 @@ void backup_put_keys(const struct node *n, struct buf *out)
     }
 }
 
-/* Asks for another leader of group 0, so that one node without the key does not stop the backup. */
+/* Asks for another leader of group 0, so that one node without the key does not stop the backup.
+ * Naming it in the map would end an operator's hold, so another node's hold avoids the map. */
 static void hand_over(struct backup_coordinator *c)
 {
     struct node *n = c->backup->node;
-    const struct paxos_config *config = &n->group[0]->row.config;
+    struct group *g = n->group[0];
+    bool keeps_hold = g->row.leader != n->identity.node && ring_leader_held_ms(&g->row, n->wall_ms);
+    const struct paxos_config *config = keeps_hold ? &g->config : &g->row.config;
     if (n->now < c->hand_over_at) return;
     for (int i = 0; i < config->count; i++) {
         uint16_t id = config->member[i].node;
@@ -255,7 +259,8 @@ static void hand_over(struct backup_coordinator *c)
             !node_is_reachable(n, id) || key_of(n, id) != n->ring.custody.key)
             continue;
         (void)snprintf(text, sizeof text, "%u", id);
-        if (request(c->backup, "LEADER", 0, bytes_str(text)))
+        if (keeps_hold) group_hand_over(g, config->member[i].replica);
+        if (keeps_hold || request(c->backup, "LEADER", 0, bytes_str(text)))
             c->hand_over_at = n->now + backup_patience(n, HAND_OVER_INTERVALS);
         return;
     }
