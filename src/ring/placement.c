@@ -529,10 +529,13 @@ static void keep(struct plan *pl, bool caps_heavy)
 
 /* Chooses a replica on an active node to remove, within `zone` or in any zone (SHARES_NONE). It
  * prefers a replica in a crowded zone, then one that is not the leader, then the one on the fullest
- * node. Returns its index, or the group's replica count if there is none. */
+ * node. A held leader counts instead of the present one (R11). Returns the replica's index, or the
+ * group's replica count if there is none. */
 static uint32_t replica_to_remove(const struct plan *pl, uint32_t g, uint16_t zone)
 {
     const struct plan_group *group = &pl->group[g];
+    const struct placement_group *now = &pl->in->groups[g];
+    uint16_t leader = now->held_leader ? now->held_leader : now->leader;
     uint32_t best = group->count;
     unsigned best_crowd = 0;
     bool best_leads = false;
@@ -542,7 +545,7 @@ static uint32_t replica_to_remove(const struct plan *pl, uint32_t g, uint16_t zo
         if (zone == SHARES_NONE && !group->down && is_last_at_home(pl, g, i)) continue;
         unsigned crowd = replicas_in_zone(pl, g, pl->zone_of[p]);
         if (crowd <= group->spread) crowd = 0;
-        bool leads = node_at(pl, p)->id == pl->in->groups[g].leader;
+        bool leads = node_at(pl, p)->id == leader;
         bool better = best == group->count || crowd > best_crowd;
         if (!better && crowd == best_crowd)
             better = leads != best_leads

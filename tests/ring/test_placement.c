@@ -635,6 +635,20 @@ TEST(a_voter_on_a_down_node_counts_for_its_zone)
     free(w);
 }
 
+/* Seed 26416740. */
+TEST(a_held_leader_is_not_the_surplus_voter)
+{
+    for (uint16_t held = 1; held <= 4; held++) {
+        struct world *w = world_new(4, 1, 3);
+        set_voters(w, 0, (const uint16_t[]){1, 2, 3, 4, 0});
+        w->group[0].leader = held % 4 + 1;
+        w->group[0].held_leader = held;
+        plan(w);
+        assert_true(will_have(w, 0, held));
+        free(w);
+    }
+}
+
 /* ---- R5, R6: balance and data movement ---- */
 
 TEST(nodes_get_replicas_by_capacity)
