@@ -197,6 +197,10 @@ static int serve_nodes(struct repair *r, const struct cluster_status *o)
                             "waits for another replica, so start the nodes that are down, or "
                             "remove them, and check `synod doctor`");
     }
+    for (size_t i = 0; i < o->node_count; i++)
+        if (!o->node[i].up && strcmp(o->node[i].state, "removed") != 0)
+            printf("Node %" PRId64 " is down and was not checked; repeat this after it returns.\n",
+                   o->node[i].id);
     if (r->engine)
         printf("Repaired with %" PRIu64 " bytes from the restore point %s. No write was lost.\n",
                r->bytes, backup_time_format(r->point_ms, time));
@@ -208,15 +212,21 @@ static int serve_nodes(struct repair *r, const struct cluster_status *o)
 /* The rows of another cluster's backup would fit the same keys. */
 static int find_backup_id(struct repair *r, struct client *c)
 {
-    const struct client_reply *info = admin_call(c, "INFO backup");
-    if (!info) return EXIT_FAILED;
-    if (info->type == CLIENT_ERROR) return admin_report_error(info);
-    info_text_copy(info->text, "backup_cluster_id", r->backup_id, sizeof r->backup_id);
+    /* A node that has just started reports zeros until the backup's coordinator has polled it. */
+    for (uint64_t end_ms = clock_ms() + TIMEOUT_MS;; usleep(POLL_US)) {
+        const struct client_reply *info = admin_call(c, "INFO backup");
+        if (!info) return EXIT_FAILED;
+        if (info->type == CLIENT_ERROR) return admin_report_error(info);
+        info_text_copy(info->text, "backup_cluster_id", r->backup_id, sizeof r->backup_id);
+        if (r->backup_id[strspn(r->backup_id, "0")]) break;
+        if (clock_ms() > end_ms)
+            return cli_fail("the node knows of no backup; check the line `backup:` of "
+                            "`synod status`, or see docs/how-to/recover.md");
+    }
     if (r->args.backup_id && strcmp(r->args.backup_id, r->backup_id) != 0)
         return cli_fail("--backup-id is not this cluster's current backup; leave it out");
     r->args.backup_id = r->backup_id;
-    return r->backup_id[0] ? EXIT_DONE
-                           : cli_fail("this cluster has no backup; see docs/how-to/recover.md");
+    return EXIT_DONE;
 }
 
 static int cmd_repair(int argc, char **argv)

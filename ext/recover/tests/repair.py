@@ -102,6 +102,11 @@ def fill_from_backup(env, advice, nodes):
     until(60, "every key is readable", lambda: not unreadable(first))
     expect(c.execute("GET", "later") == b"kept" and c.execute("DBSIZE") == KEYS + 1)
     expect("No keys are lost" in advice.synod("repair", "--from", f"{env.dir}/backup", check=True, timeout=200).stdout)
+    if nodes > 1:
+        c.nodes[-1].kill()
+        until(30, "the absent node is named", lambda: f"Node {c.nodes[-1].id} is down and was not checked" in
+              advice.synod("repair", "--from", f"{env.dir}/backup", timeout=200).stdout)
+        c.nodes[-1].start()
 
 
 @remedy("keys-lost", tag="slow", real_timers=True)
