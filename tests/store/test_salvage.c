@@ -164,6 +164,28 @@ TEST(a_file_that_becomes_readable_again_is_no_longer_damaged)
     store_deinit(&s);
 }
 
+TEST(known_damage_is_remembered_until_the_file_is_intact_or_removed)
+{
+    for (int is_removed = 0; is_removed < 2; is_removed++) {
+        struct store s;
+        struct range_set lost = {0};
+        store_init(&s, 1);
+        flip(&s, 1, 500);
+        reopen(&s);
+        scrub_all(&s);
+        reopen(&s);
+        assert_true(s.engine->ops->suspects_damage(s.engine));
+        if (!is_removed) flip(&s, 1, 500);
+        assert_int_equal(world_salvage(s.engine, &lost), is_removed ? 0 : -ENOENT);
+        if (is_removed)
+            assert_int_equal(s.engine->ops->repair(s.engine, &(struct engine_source){no_rows}), 0);
+        reopen(&s);
+        assert_false(s.engine->ops->suspects_damage(s.engine));
+        range_set_deinit(&lost);
+        store_deinit(&s);
+    }
+}
+
 /* With these options, RocksDB compacts level 0 at four files. */
 TEST(a_compaction_that_meets_damage_names_the_file_and_stops_no_writes)
 {
@@ -179,5 +201,71 @@ TEST(a_compaction_that_meets_damage_names_the_file_and_stops_no_writes)
     write_batch(&s);
     (void)s.engine->ops->scrub(s.engine, &(uint64_t){UINT32_MAX}, 0, &damage);
     assert_non_null(strstr(damage.description, "is damaged"));
+    store_deinit(&s);
+}
+
+static bool next_single_write(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
+{
+    struct store *s = ctx;
+    if (s->version[s->at] == s->batch) return false;
+    s->version[s->at] = s->batch;
+    *key = key_of(s, s->at);
+    *value = value_of(s, s->at);
+    *deleted = false;
+    return true;
+}
+
+/* RocksDB seeks the first key of a new file in the stored ones, to choose its level. */
+TEST(a_batch_that_begins_in_a_bad_block_is_stored_and_names_the_file)
+{
+    for (size_t file = 0; file < 3; file++) {
+        struct store s;
+        struct range_set lost = {0};
+        SCOPED_BUF got = {0};
+        store_init(&s, 1);
+        flip(&s, file, 500);
+        reopen(&s);
+        for (s.at = 0; engine_get(s.engine, key_of(&s, s.at), true, &got) != ENGINE_E_IO;) s.at++;
+        reopen(&s);
+        uint32_t written = s.at;
+        s.batch++;
+        assert_int_equal(engine_ingest(s.engine, &(struct engine_source){next_single_write, &s}),
+                         0);
+        assert_true(s.engine->ops->suspects_damage(s.engine));
+        reopen(&s);
+        assert_int_equal(engine_get(s.engine, key_of(&s, written), true, &got), ENGINE_FOUND);
+        assert_true(bytes_equal(buf_bytes(&got), value_of(&s, written)));
+        scrub_all(&s);
+        assert_int_equal(world_salvage(s.engine, &lost), 0);
+        assert_int_equal(s.engine->ops->repair(s.engine, &(struct engine_source){no_rows}), 0);
+        reopen(&s);
+        assert_in_range(check_keys(&s, &lost), 1, KEYS / 10);
+        range_set_deinit(&lost);
+        store_deinit(&s);
+    }
+}
+
+static int wipe_keys(struct store *s, uint32_t first, uint32_t end)
+{
+    SCOPED_BUF lo = buf_copy(key_of(s, first));
+    struct engine_range range = {buf_bytes(&lo), key_of(s, end)};
+    memset(s->version + first, 0, (end - first) * sizeof *s->version);
+    return engine_ingest(s->engine, &(struct engine_source){no_rows, NULL, &range, 1});
+}
+
+/* Such a range must be dropped, and the map has room for only a few small ranges. */
+TEST(a_small_range_with_a_bad_block_can_be_wiped_after_many_readable_ones)
+{
+    struct store s;
+    SCOPED_BUF got = {0};
+    uint32_t bad = 0;
+    store_init(&s, 1);
+    flip(&s, 2, 500);
+    reopen(&s);
+    scrub_all(&s);
+    while (engine_get(s.engine, key_of(&s, bad), true, &got) != ENGINE_E_IO) bad++;
+    for (uint32_t i = 0; i < 64; i++) assert_int_equal(wipe_keys(&s, 10 * i, 10 * i + 5), 0);
+    assert_int_equal(wipe_keys(&s, bad - 100, bad + 200), 0);
+    assert_int_equal(check_keys(&s, &(struct range_set){0}), 0);
     store_deinit(&s);
 }

@@ -90,6 +90,11 @@ def fill_from_backup(env, advice, nodes):
     ranges = [[int(bound) for bound in part.split("-")] for part in advice.finding["text"].split("slots ")[1].split(", so")[0].split(", ")]
     expect(any(r[0] <= slot <= r[-1] for r in ranges), advice.finding)
     expect(100 in (lost := unreadable(first)) and len(lost) < 10, lost)
+    first.kill()
+    first.start()
+    c.wait_ready()
+    expect(info(first, "engine_files_damaged"), "the restart has forgotten the damage")
+    advice.expect(first, "synod repair --from TARGET")
     c.execute("SET", "later", "kept")
 
     output = advice.synod("repair", "--from", f"{env.dir}/backup", check=True, timeout=200).stdout
@@ -97,6 +102,11 @@ def fill_from_backup(env, advice, nodes):
     until(60, "every key is readable", lambda: not unreadable(first))
     expect(c.execute("GET", "later") == b"kept" and c.execute("DBSIZE") == KEYS + 1)
     expect("No keys are lost" in advice.synod("repair", "--from", f"{env.dir}/backup", check=True, timeout=200).stdout)
+    if nodes > 1:
+        c.nodes[-1].kill()
+        until(30, "the absent node is named", lambda: f"Node {c.nodes[-1].id} is down and was not checked" in
+              advice.synod("repair", "--from", f"{env.dir}/backup", timeout=200).stdout)
+        c.nodes[-1].start()
 
 
 @remedy("keys-lost", tag="slow", real_timers=True)
