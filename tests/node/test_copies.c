@@ -99,7 +99,7 @@ TEST(a_twin_does_not_replace_a_node_that_is_down)
 }
 
 /* Node 2 then fails, so the returned disk is needed for a majority. */
-TEST(a_disk_takes_its_address_back_after_a_boot_without_the_volume)
+static void take_address_back(bool loses_first_connection)
 {
     struct cluster c;
     start_with_data(&c);
@@ -122,6 +122,12 @@ TEST(a_disk_takes_its_address_back_after_a_boot_without_the_volume)
     cluster_restore_disk(&c, 2);
     m->config = own;
     cluster_start(&c, 2);
+    if (loses_first_connection) {
+        while (!node_peer(c.member[0].node, 3)->out_ready) assert_true(world_step(c.w));
+        cluster_isolate(&c, 2, true);
+        cluster_run(&c, 3000);
+        cluster_isolate(&c, 2, false);
+    }
     cluster_settle(&c);
     cluster_start(&c, 1);
     client_check(client_open(&c, 0), "SYNOD SET moves-max 2", "+OK\r\n");
@@ -130,6 +136,17 @@ TEST(a_disk_takes_its_address_back_after_a_boot_without_the_volume)
     assert_false(node_is_member(c.member[0].node, 4));
     assert_int_equal(node_row(c.member[0].node, 3)->state, RING_NODE_SERVING);
     cluster_deinit(&c);
+}
+
+TEST(a_disk_takes_its_address_back_after_a_boot_without_the_volume)
+{
+    take_address_back(false);
+}
+
+/* Seed 26417419. */
+TEST(a_returned_disk_is_dialled_again_if_its_first_connection_breaks, CI)
+{
+    take_address_back(true);
 }
 
 TEST(a_rolled_back_disk_is_rejected_at_a_new_address_too)

@@ -229,6 +229,8 @@ static void record_hello(const struct node *n, struct peer *p, const struct wire
     buf_append_bytes(&p->options, h->options);
     if (h->peer.size) copy_text(p->address, sizeof p->address, h->peer);
     if (h->history.id[0] == p->claims.run) p->claims.address[0] = 0;
+    /* A replaced node is dialled only at a claimed address, and a claim lasts for one dial. */
+    if (node_replacement(n, p->id)) copy_text(p->claims.address, sizeof p->claims.address, h->peer);
     copy_text(p->client, sizeof p->client, h->client);
     memcpy(p->sentinel_port, h->sentinel_port, sizeof p->sentinel_port);
     copy_text(p->http, sizeof p->http, h->http);
