@@ -16,6 +16,7 @@
 #include "sim/workloads/pubsub.h"
 
 #include "base/array.h"
+#include "node/groups/groups.h"
 #include "node/wire/wire.h"
 #include "sim/workloads/append.h"
 #include "sim/workloads/awaiting.h"
@@ -530,12 +531,40 @@ static uint32_t count_groups(const struct sim *s)
     return count;
 }
 
-/* Merges run one after the other, so the groups count as work. A cluster that keeps splitting and
- * merging reaches no new minimum. */
+struct lacking_rows {
+    const struct range_set *holes;
+    uint32_t count;
+};
+
+static void count_if_lacking(void *ctx, struct bytes key, struct bytes value, bool is_corrupt)
+{
+    struct lacking_rows *l = ctx;
+    (void)value, (void)is_corrupt;
+    l->count += range_set_covers(l->holes, key);
+}
+
+/* Returns the number of rows on other disks that lie in the holes of running replicas. */
+static uint32_t count_lacking_rows(const struct sim *s)
+{
+    struct lacking_rows l = {0};
+    for (const struct member *m = s->member; m < s->member + s->nodes; m++)
+        for (uint32_t g = 0; m->state == MEMBER_UP && g < m->node->group_count; g++) {
+            const struct shard *shard = m->node->group[g]->shard;
+            if (!shard || !(l.holes = layers_holes(shard->layers))->count) continue;
+            for (const struct member *other = s->member; other < s->member + s->nodes; other++)
+                if (other != m && other->state == MEMBER_UP)
+                    engine_mem_each_row(other->disk, count_if_lacking, &l);
+        }
+    return l.count;
+}
+
+/* Merges run one after the other, so the groups count as work. So do the rows that repairs must
+ * still fetch, because a round trip may carry only 300 bytes (seed 26417652). A cluster that keeps
+ * splitting and merging, or fetching the same rows, reaches no new minimum. */
 static bool has_converged(struct sim *s, char *missing, size_t size)
 {
     uint32_t groups = count_groups(s);
-    s->work_left = groups ? groups : SIM_GROUPS_MAX;
+    s->work_left = (uint64_t)(groups ? groups : SIM_GROUPS_MAX) << 32 | count_lacking_rows(s);
     return members_converged(s, missing, size) && lanes_converged(s, missing, size) &&
            zones_converged(s, missing, size) && members_are_balanced(s, missing, size);
 }
