@@ -611,17 +611,12 @@ static struct engine *open_scratch_engine(void *ctx, struct object_error *error)
     return e;
 }
 
-static bool server_open(struct server *s, struct server_options *o, char *error, size_t error_size)
+/* The result borrows from `s` and `o`. */
+static struct node_config node_config_of(struct server *s, struct server_options *o,
+                                         uint64_t memory)
 {
-    if (!bugs_init(&s->bugs, o->command_fault, log_line, error, error_size)) return false;
-    uint64_t memory = o->lanes.count ? o->memory : memory_budget(o);
-    if (!open_host_and_engine(s, o, memory, error, error_size) ||
-        !io_threads_configure(s, o, memory, error, error_size))
-        return false;
-    warn_of_retired_options(o);
-    initial_cluster_join(o, s->initial_cluster, sizeof s->initial_cluster);
     const char *peers = o->initial_count ? s->initial_cluster : NULL;
-    struct node_config config = {
+    return (struct node_config){
         .memtable_bytes = o->store_scale ? (size_t)(NODE_MEMTABLE_BYTES / o->store_scale) : 0,
         .listen = o->listen,
         .peer = o->peer,
@@ -685,6 +680,18 @@ static bool server_open(struct server *s, struct server_options *o, char *error,
         .callbacks.thread_cpu_ns = thread_cpu_ns,
         .callbacks.process_usage = process_usage,
         .callbacks.resident_bytes = resident};
+}
+
+static bool server_open(struct server *s, struct server_options *o, char *error, size_t error_size)
+{
+    if (!bugs_init(&s->bugs, o->command_fault, log_line, error, error_size)) return false;
+    uint64_t memory = o->lanes.count ? o->memory : memory_budget(o);
+    if (!open_host_and_engine(s, o, memory, error, error_size) ||
+        !io_threads_configure(s, o, memory, error, error_size))
+        return false;
+    warn_of_retired_options(o);
+    initial_cluster_join(o, s->initial_cluster, sizeof s->initial_cluster);
+    struct node_config config = node_config_of(s, o, memory);
     if (!security_configure(&s->security, s->host, &config, error, error_size)) return false;
     if (o->lanes.count) lanes_configure(o, &config);
     snprintf(s->scratch_path, sizeof s->scratch_path, "%s/reload", o->data_dir);

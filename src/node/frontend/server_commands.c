@@ -177,6 +177,35 @@ static void local_module_list(struct local_context *l)
     }
 }
 
+static void reply_hello(struct local_context *l)
+{
+    struct client *c = l->c;
+    const char *zone = node_availability_zone(l->n, l->n->identity.node);
+    bool has_role = !c->labels.on_sentinel_port;
+    reply_map(l->out, 6u + has_role + (zone[0] != 0));
+    reply_bulk_str(l->out, "server");
+    reply_bulk_str(l->out, "redis");
+    reply_bulk_str(l->out, "version");
+    reply_bulk_str(l->out, REDIS_VERSION);
+    reply_bulk_str(l->out, "proto");
+    reply_i64(l->out, c->version);
+    reply_bulk_str(l->out, "id");
+    reply_i64(l->out, (int64_t)c->id);
+    reply_bulk_str(l->out, "mode");
+    reply_bulk_str(l->out, client_server_mode(c));
+    if (has_role) {
+        bool replica = node_reports_replica(l->n, &(struct reported_master){0});
+        reply_bulk_str(l->out, "role");
+        reply_bulk_str(l->out, replica ? "replica" : "master");
+    }
+    reply_bulk_str(l->out, "modules");
+    reply_array(l->out, 0);
+    if (zone[0]) {
+        reply_bulk_str(l->out, "availability_zone");
+        reply_bulk_str(l->out, zone);
+    }
+}
+
 static void local_hello(struct local_context *l)
 {
     struct client *c = l->c;
@@ -224,30 +253,7 @@ static void local_hello(struct local_context *l)
     c->version = l->out->version = version;
     /* pushes in the new version must follow this reply */
     c->pushes_after = c->replies.seq + c->replies.count + 1;
-    const char *zone = node_availability_zone(l->n, l->n->identity.node);
-    bool has_role = !c->labels.on_sentinel_port;
-    reply_map(l->out, 6u + has_role + (zone[0] != 0));
-    reply_bulk_str(l->out, "server");
-    reply_bulk_str(l->out, "redis");
-    reply_bulk_str(l->out, "version");
-    reply_bulk_str(l->out, REDIS_VERSION);
-    reply_bulk_str(l->out, "proto");
-    reply_i64(l->out, version);
-    reply_bulk_str(l->out, "id");
-    reply_i64(l->out, (int64_t)c->id);
-    reply_bulk_str(l->out, "mode");
-    reply_bulk_str(l->out, client_server_mode(c));
-    if (has_role) {
-        bool replica = node_reports_replica(l->n, &(struct reported_master){0});
-        reply_bulk_str(l->out, "role");
-        reply_bulk_str(l->out, replica ? "replica" : "master");
-    }
-    reply_bulk_str(l->out, "modules");
-    reply_array(l->out, 0);
-    if (zone[0]) {
-        reply_bulk_str(l->out, "availability_zone");
-        reply_bulk_str(l->out, zone);
-    }
+    reply_hello(l);
 }
 
 #define LAG_MAX_MS 1000

@@ -342,6 +342,23 @@ static void run_command(void *ctx, struct view *v)
     r->reply_bytes_needed = replica_reply_bytes_needed(v, before);
 }
 
+/* Replies to a refusal that a split or a merge has caused. */
+static void reply_reshaping(struct reply *out, const struct view *v)
+{
+    if (v->refused == VIEW_RETRY_LATER)
+        reply_failf(out, FAILURE_TRYAGAIN,
+                    "the group of these keys is being split; nothing was changed, "
+                    "send the command again");
+    else if (v->refused == VIEW_SEALED)
+        reply_failf(out, FAILURE_TRYAGAIN,
+                    "the group of these keys is being merged with another; nothing "
+                    "was changed, send the command again");
+    else
+        reply_failf(out, FAILURE_TRYAGAIN,
+                    "the keys of this command are being split into two groups; "
+                    "nothing was changed, send it again");
+}
+
 void replica_reply_refused(const struct node *n, struct reply *out, const struct view *v,
                            size_t effects_max)
 {
@@ -403,18 +420,8 @@ void replica_reply_refused(const struct node *n, struct reply *out, const struct
         reply_failf(out, FAILURE_LIMIT,
                     "the scripts of this command together ran for too long; nothing was "
                     "changed. Send fewer at once; lua-time-limit sets the limit");
-    else if (v->refused == VIEW_RETRY_LATER)
-        reply_failf(out, FAILURE_TRYAGAIN,
-                    "the group of these keys is being split; nothing was changed, "
-                    "send the command again");
-    else if (v->refused == VIEW_SEALED)
-        reply_failf(out, FAILURE_TRYAGAIN,
-                    "the group of these keys is being merged with another; nothing "
-                    "was changed, send the command again");
     else
-        reply_failf(out, FAILURE_TRYAGAIN,
-                    "the keys of this command are being split into two groups; "
-                    "nothing was changed, send it again");
+        reply_reshaping(out, v);
 }
 
 /* Maps the view's refusal to a result. EVAL_DONE means that the refusal becomes an error reply;
