@@ -462,8 +462,8 @@ struct goal {
 /* Only a client's own success restarts its countdown, with one exception. A client that gives up
  * within a second leaves its pipeline behind, which must run because the connection may be only
  * half closed (G5). During an outage, a hundred such transactions can gather on a few keys, of
- * which a slow cluster commits three per second. Newer ones time out behind them, which is a known
- * fault of G4. */
+ * which a slow cluster commits three per second. Newer ones time out behind them
+ * (docs/reference/timings.md). */
 static void follow_slowest_client(struct sim *s, struct goal *g, uint64_t began)
 {
     uint64_t now = world_now(s->w);

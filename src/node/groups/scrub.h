@@ -1,4 +1,4 @@
-/* What the repair of a replica needs to know of the node's scrub (scrub.c).
+/* The state of the node's scrub (scrub.c) that the repair of a replica needs.
  *
  * Threading: event loop only. */
 #ifndef SYNOD_NODE_GROUPS_SCRUB_H
