@@ -16,6 +16,7 @@ FAULT_RUNS, FIXES = "tests/fault-runs.tsv", "tests/fixed-faults.tsv"
 PAGE = "docs/internals/evidence.md"
 STATE = ROOT / "build-verify"
 UNEXPLAINED = "?"
+JOB = "job-"  # the start of a background job's target
 
 Run = collections.namedtuple("Run", "date commit counts result")
 Search = collections.namedtuple("Search", "date commit mode first last")
@@ -86,6 +87,20 @@ def add_run(commit, counts, failed):
     write(RUNS, [*read(RUNS), run])
     output_of(ROOT / "tools/evidence")
     return run
+
+
+def target_of(run):
+    return re.search(r"\bmake=(\S+)", run.counts)[1]
+
+
+def job_runs(tree):
+    """Returns {job: its latest Run, or None} for the background jobs of `tree`, oldest run first."""
+    jobs = dict.fromkeys(re.findall(rf"^{JOB}([\w-]+):", (tree / "tests/jobs.mk").read_text(), re.M))
+    for run in read(RUNS):
+        if (job := target_of(run).removeprefix(JOB)) in jobs:
+            del jobs[job]
+            jobs[job] = run
+    return jobs
 
 
 def simulator_modes(simulator):

@@ -174,8 +174,12 @@ def a_pass_of_the_jobs_is_recorded_and_repeats_only_those_that_failed():
     assert run("tools/seeds", "--jobs").returncode == 1
     pathlib.Path("build-fixed").touch()
     assert run("tools/seeds", "--jobs").returncode == 0
-    assert [row[1:] for row in rows("tests/verified.tsv")] == [[head, "make=jobs jobs=1 reused=0", "failed: bad"], [head, "make=jobs jobs=2 reused=1", "passed"]]
+    assert [row[1:] for row in rows("tests/verified.tsv")] == [
+        [head, "make=job-good minutes=0", "passed"], [head, "make=job-bad minutes=0", "failed: bad"], [head, "make=job-bad minutes=0", "passed"]]
     assert pathlib.Path("build-runs").read_text() == "\n"
+    assert run("tools/seeds", "--jobs", "good").returncode == 0
+    assert pathlib.Path("build-runs").read_text() == "\n\n", "a named job runs again"
+    assert "use one of bad, good" in run("tools/seeds", "--jobs", "other").stdout
 
 
 @TESTS.append
@@ -202,7 +206,7 @@ def main():
             os.chdir(directory)
             shutil.copytree(ROOT / "tools", "tools")
             run("git", "init")
-            commit({".gitignore": "build*\n__pycache__\n", "docs/internals/evidence.md": "",
+            commit({".gitignore": "build*\n__pycache__\n", "docs/internals/evidence.md": "", "tests/jobs.mk": "",
                     **{f"tests/{name}.tsv": "" for name in ("verified", "seeds", "failed-seeds", "fixed-faults", "fault-runs")}})
             try:
                 with contextlib.redirect_stdout(io.StringIO()):  # its lines would count as cases
