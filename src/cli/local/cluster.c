@@ -19,9 +19,10 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#define PATH_BYTES (CLUSTER_DIR_MAX + 64)
-#define ARGS_MAX   64
-#define DOWN_MS    10000
+#define PATH_BYTES   (CLUSTER_DIR_MAX + 64)
+#define ARGS_MAX     64
+#define DOWN_MS      10000
+#define CONNECTED_MS 5000
 
 struct args {
     char *v[ARGS_MAX + 1];
@@ -474,22 +475,30 @@ unsigned cluster_running(const struct cluster *c, unsigned except)
     return 0;
 }
 
-/* Returns true if the node `observer` reports node n as up. */
-static bool node_is_member(const struct cluster *c, unsigned observer, unsigned n)
+/* Returns true if the node `observer` reports the nodes from `first` to `last` as up. */
+static bool nodes_are_up(const struct cluster *c, unsigned observer, unsigned first, unsigned last)
 {
     char address[OPTION_ADDRESS_MAX], error[256];
     struct cluster_status o;
     cluster_address(c, observer, address);
     struct client *client = client_connect(address, 1000, error, sizeof error);
-    bool member = false;
-    if (client && status_fetch(&o, client, error, sizeof error)) {
+    bool fetched = client && status_fetch(&o, client, error, sizeof error), up = fetched;
+    for (unsigned n = first; up && n <= last; n++) {
         cluster_address(c, n, address);
         const struct status_node *row = status_find_node_at(&o, address);
-        member = row && strcmp(row->state, "up") == 0;
-        status_free(&o);
+        up = c->removed[n] || (row && strcmp(row->state, "up") == 0);
     }
+    if (fetched) status_free(&o);
     client_free(client);
-    return member;
+    return up;
+}
+
+void cluster_wait_connected(const struct cluster *c)
+{
+    uint64_t deadline = clock_ms() + CONNECTED_MS;
+    for (unsigned n = 1; n <= c->nodes; n++)
+        while (!c->removed[n] && clock_ms() < deadline && !nodes_are_up(c, n, 1, c->nodes))
+            sleep_ms(20);
 }
 
 int cluster_wait_member(const struct cluster *c, unsigned n)
@@ -497,7 +506,7 @@ int cluster_wait_member(const struct cluster *c, unsigned n)
     uint64_t deadline = clock_ms() + CLUSTER_WAIT_MS;
     unsigned via = cluster_running(c, n);
     int status = cluster_wait(c, n, true, CLUSTER_WAIT_MS);
-    while (status == EXIT_DONE && !(via && node_is_member(c, via, n))) {
+    while (status == EXIT_DONE && !(via && nodes_are_up(c, via, n, n))) {
         status = nodes_alive(c, n, n);
         if (status == EXIT_DONE && clock_ms() > deadline)
             status = cli_fail("node %u did not join the cluster within %d s; see %s/node%u.log", n,

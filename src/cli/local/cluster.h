@@ -80,6 +80,9 @@ unsigned cluster_running(const struct cluster *c, unsigned except);
  * If `any_state` is true, waits only until the node replies at all. Fails after timeout_ms. If a
  * node exits, fails at once and prints the end of its log. */
 int cluster_wait(const struct cluster *c, unsigned n, bool any_state, uint32_t timeout_ms);
+/* Waits until every node reports every other as up, but only for a few seconds. A majority elects
+ * the leaders before the last nodes have connected. */
+void cluster_wait_connected(const struct cluster *c);
 /* Sends a signal to node n, which must be running. After SIGKILL or SIGTERM, waits until the
  * process has exited. */
 int cluster_signal(const struct cluster *c, unsigned n, int signal);

@@ -235,6 +235,7 @@ static int cluster_up(const char *command, struct cluster_request *q)
     if (status == EXIT_DONE) status = cluster_wait(&c, 0, false, CLUSTER_WAIT_MS);
     if (status == EXIT_DONE) status = mark_bootstrapped(&c);
     if (status == EXIT_DONE) {
+        cluster_wait_connected(&c);
         for (unsigned n = 1; n <= c.nodes; n++)
             if (!c.removed[n]) address_print(&c, n);
         cluster_print_console(&c);

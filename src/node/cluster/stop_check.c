@@ -53,7 +53,8 @@ static uint32_t count_role(const struct paxos_config *c, uint8_t role)
 static bool check_membership(struct node *n, struct stop_verdict *v)
 {
     uint16_t self = n->identity.node;
-    if (!n->lifecycle.active || !n->ring.epoch) return fail(v, "this node is not in a cluster yet");
+    if (!n->lifecycle.active) return fail(v, "this node is not in a cluster yet");
+    if (!n->ring.epoch) return fail(v, "node %u has not received the cluster map yet", self);
     if (n->frontend.shutdown.stopping) return fail(v, "node %u is shutting down", self);
     if (!ring_node_is_live(node_row(n, self)))
         return fail(v, "node %u is %s in the cluster map", self,
