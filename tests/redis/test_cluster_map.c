@@ -228,6 +228,8 @@ TEST(a_draining_node_resumes_draining_after_it_was_down)
     assert_int_equal(node_of(&w, 1).state, RING_NODE_DOWN);
     EXPECT_RUN(&w, "synod map state 1 2", "OK");
     assert_int_equal(node_of(&w, 1).state, RING_NODE_DRAINING);
+    EXPECT_RUN(&w, "synod map state 1 2", "OK"); /* The next driver reports the return too. */
+    assert_int_equal(node_of(&w, 1).state, RING_NODE_DRAINING);
     EXPECT_RUN(&w, "synod node undrain 1", "OK");
     assert_int_equal(node_of(&w, 1).state, RING_NODE_SERVING);
     EXPECT_BEGINS(&w, "synod node undrain 1", "REFUSED");

@@ -251,7 +251,8 @@ static void map_state(struct view *v, const struct cmd_args *a, struct reply *ou
         reply_error(out, ERR_SYNTAX);
         return;
     }
-    if (n.state != state) {
+    /* Two successive drivers may both report a node's return, which must not cancel its drain. */
+    if (n.state != state && !(state == RING_NODE_SERVING && ring_node_is_live(&n))) {
         bool unreachable = state == RING_NODE_DOWN || state == RING_NODE_DEAD;
         if (unreachable)
             n.drained |= n.state == RING_NODE_DRAINING;
