@@ -388,21 +388,31 @@ static bool is_stranded(struct job *j, uint32_t i)
 
 /* Fails the job if a map task stays stranded for too long. Waiting longer rarely helps: a node
  * loses its snapshots when it restarts, and keeps them only across a network partition. The job
- * fails at once if no holder of the task can return, because each new owner restarts the wait. */
+ * fails at once if no holder of the task can return.
+ *
+ * Each new owner restarts the wait. It therefore counts its wait once as a failure of the task,
+ * which the record keeps. */
 static void check_stranded(struct job_step_ctx *t)
 {
     struct job *j = t->j;
     bool before = j->stranded, hopeless = false;
+    uint32_t stranded_task = 0;
     j->stranded = false;
     if (j->phase != JOB_MAP && j->phase != JOB_REDUCE) return;
     for (uint32_t i = 0; i < j->maps; i++) {
         if (!is_stranded(j, i)) continue;
+        if (!j->stranded) stranded_task = i;
         j->stranded = true;
         hopeless |= all_holders_unfit(&j->task[i]);
     }
     if (!before) j->stranded_ms = j->now_ms;
     if (hopeless || (j->stranded && j->now_ms - j->stranded_ms > JOB_STRANDED_MS))
         fail(t, BYTES(TEXT_NO_SNAPSHOT));
+    if (j->stranded && j->base_epoch && !j->has_counted_wait &&
+        j->now_ms - j->stranded_ms > JOB_STRANDED_COUNTS_MS) {
+        j->has_counted_wait = true;
+        task_failed(t, stranded_task, BYTES(TEXT_NO_SNAPSHOT));
+    }
 }
 
 static void tick(struct job_step_ctx *t)

@@ -45,8 +45,10 @@
  * about it for this long. */
 #define JOB_ATTEMPT_TIMEOUT_MS 30000
 /* The job fails if all nodes that have a map task's input stay down for this long. */
-#define JOB_STRANDED_MS   30000
-#define JOB_PUBLISH_TRIES 8 /* Retries of a publication that failed for a transient reason. */
+#define JOB_STRANDED_MS 30000
+/* After a failover, such an outage counts as one failure of the task if it lasts this long. */
+#define JOB_STRANDED_COUNTS_MS 1000
+#define JOB_PUBLISH_TRIES      8 /* Retries of a publication that failed for a transient reason. */
 /* Delay before a job retries a failed step: creating its database snapshot, saving its state,
  * committing its result or deleting its temporary data. */
 #define JOB_BACKOFF_MS 500
@@ -170,6 +172,7 @@ struct job {
      * the time when that outage began. */
     bool stranded;
     int64_t stranded_ms;
+    bool has_counted_wait; /* This owner has counted such an outage as a failure. */
     uint8_t snapshot_failures, publish_failures;
     uint8_t writing_phase;     /* The phase in the most recently requested record write. */
     uint8_t written_phase;     /* The phase in the latest record whose write was confirmed. */

@@ -267,6 +267,32 @@ TEST(a_job_fails_without_a_timeout_once_all_nodes_with_its_snapshot_are_removed)
     assert_non_null(strstr(r.job.error, "snapshot"));
 }
 
+static void change_owner(struct rig *r)
+{
+    SCOPED_BUF record = {0};
+    struct job_options o = {.epoch = r->job.epoch + 1, .reduces = 1};
+    job_record_encode(&r->job, &record);
+    job_init(&r->job, &o, r->task, TASKS_MAX, r->node, 8);
+    assert_true(job_record_decode(&r->job, buf_bytes(&record)));
+    DELIVER(r, .type = JOB_EV_NODE_UP, .node = 3, .slots = 1);
+    DELIVER(r, .type = JOB_EV_BEGIN);
+    complete_write(r);
+}
+
+TEST(a_job_whose_snapshot_is_on_absent_nodes_fails_although_its_owners_keep_changing)
+{
+    struct rig r;
+    start_job_with_two_holders(&r);
+    for (int owner = 0; owner <= JOB_RETRIES; owner++) {
+        assert_int_equal(r.job.phase, JOB_MAP);
+        change_owner(&r);
+        for (int tick = 0; tick < 5; tick++, r.now_ms += JOB_STRANDED_COUNTS_MS)
+            DELIVER(&r, .type = JOB_EV_TICK);
+    }
+    assert_int_equal(r.job.phase, JOB_FAILED);
+    assert_non_null(strstr(r.job.error, "snapshot"));
+}
+
 TEST(a_job_continues_if_a_node_with_its_snapshot_returns_in_time)
 {
     struct rig r;
