@@ -747,11 +747,20 @@ static void place_follower_read(const struct serial_history *h, const struct ser
     }
 }
 
+/* Reads of one pinned state are replayed in the order of their times, whichever ends first, because
+ * a later one may find further keys expired. Returns that time, or 0 for other events. */
+static int64_t pinned_time_ms(const struct serial_event *e)
+{
+    return e->moment < e->reported && !e->txn && !e->at_follower ? e->at.now_ms : 0;
+}
+
 static int compare_events(const void *a, const void *b)
 {
     const struct serial_event *x = *(struct serial_event *const *)a,
                               *y = *(struct serial_event *const *)b;
     if (x->moment != y->moment) return x->moment < y->moment ? -1 : 1;
+    if (pinned_time_ms(x) != pinned_time_ms(y))
+        return pinned_time_ms(x) < pinned_time_ms(y) ? -1 : 1;
     return x->reported < y->reported ? -1 : x->reported > y->reported;
 }
 
