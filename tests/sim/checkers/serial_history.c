@@ -307,6 +307,10 @@ static void on_coordinator_run(struct serial_history *h, const struct node_evalu
     if (r->kind != SERIAL_BEGIN) return;
     struct serial_run run = {serial_fingerprint(e->command, e->args), circumstances_of(e)};
     buf_append(&event->runs, &run, sizeof run);
+    /* With an unconfirmed clock, a transaction gets its time from the first group that it locks. */
+    if (!t->has_time) event->at.now_ms = run.at.now_ms, event->at.wall_ms = run.at.wall_ms;
+    t->has_time |=
+        e->command != command_named("publish") && e->command != command_named("spublish");
     t->session = event;
 }
 

@@ -169,6 +169,7 @@ struct serial_txn {
     uint64_t unlocked; /* the moment before a search released its first lock early; 0: never */
     int64_t locked_since_ms; /* as in struct serial_event, for all groups that it has searched */
     bool wrote;
+    bool has_time;                /* after BEGIN, it has run a command that is not a PUBLISH */
     struct serial_event *session; /* its evaluation if it began with BEGIN */
     struct buf steps;             /* an array of struct serial_txn_step */
 };
