@@ -109,7 +109,7 @@ TEST(the_replies_and_cursors_of_a_scan_do_not_depend_on_forbidden_keys)
     cluster_deinit(&c);
 }
 
-TEST(a_restricted_user_lists_renews_and_drops_only_its_own_snapshots)
+TEST(a_restricted_user_lists_describes_renews_and_drops_only_its_own_snapshots)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 3);
@@ -118,12 +118,15 @@ TEST(a_restricted_user_lists_renews_and_drops_only_its_own_snapshots)
     client_check(k, "SNAPSHOT LIST", "*0\r\n");
     for (int i = 0; i < 2; i++) {
         check(k, "RENEW", others[i], "60", "-NOSNAPSHOT ");
+        check(k, "INFO", others[i], "", "-NOSNAPSHOT ");
+        check(admin, "INFO", others[i], "", "*16\r\n");
         check(k, "DROP", others[i], "", ":0\r\n");
         check(k, "SCAN", others[i], "0-0 0 MATCH a:*", "*2\r\n$1\r\n0\r\n*0\r\n");
         check(admin, "DROP", others[i], "", ":1\r\n");
     }
     struct snapshot own = create(k);
     assert_int_equal(field(k, "SNAPSHOT LIST", "groups"), 1);
+    check(k, "INFO", own, "", "*16\r\n");
     check(k, "RENEW", own, "60", "+OK\r\n");
     check(k, "DROP", own, "", ":1\r\n");
     cluster_deinit(&c);

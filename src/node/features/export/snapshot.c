@@ -76,8 +76,8 @@ static bool get_split(struct bytes text, uint16_t *lo, uint16_t *hi, struct repl
 /* ---- permissions ----
  *
  * A user that may not read all keys is "restricted". It scans only patterns that its rules cover,
- * and lists, renews and drops only the snapshots that it owns. It may read any snapshot whose id it
- * is given. */
+ * and lists, describes, renews and drops only the snapshots that it owns. It may read any snapshot
+ * whose id it is given, and gets the splits for that. */
 
 /* Returns the client's user if that is restricted, and otherwise NULL. */
 static const struct user *restricted_user(const struct client *c, const struct command *cmd)
@@ -127,7 +127,7 @@ struct snapshot_lookup {
     struct request *r;
     uint64_t snapshot_id;
     void (*handle)(struct snapshot_lookup *q, const struct db_snapshot_meta *s, struct reply *out);
-    uint32_t owner; /* unless it is 0, LIST shows only this user's snapshots */
+    uint32_t owner; /* unless it is 0, LIST and INFO show only this user's snapshots */
 };
 
 static void finish(struct request *r)
@@ -173,9 +173,11 @@ static void send_lookup(struct local_context *l, const char *verb, uint64_t ttl_
     uint32_t owner = 0;
     bool changes = strcmp(verb, "GET") != 0;
     if (!get_name(l->a, &snapshot_id, l->out) || (changes && !get_owner(l, &owner))) return;
+    const struct user *u = restricted_user(l->c, l->cmd);
     struct snapshot_lookup *q = mem_zalloc(sizeof *q);
     SCOPED_BUF numbers = {0};
-    *q = (struct snapshot_lookup){l->n, new_request(l->c, l->cmd, l->a), snapshot_id, handle};
+    *q = (struct snapshot_lookup){l->n, new_request(l->c, l->cmd, l->a), snapshot_id, handle,
+                                  u ? u->id : 0};
     buf_u64(&numbers, snapshot_id);
     if (ttl_ms) buf_u64(&numbers, ttl_ms);
     buf_u64(&numbers, owner);
@@ -226,7 +228,7 @@ static void put_snapshot(const struct node *n, const struct db_snapshot_meta *s,
 static void handle_info(struct snapshot_lookup *q, const struct db_snapshot_meta *s,
                         struct reply *out)
 {
-    if (!s) {
+    if (!s || (q->owner && s->owner != q->owner)) {
         reply_no_snapshot(out);
         return;
     }
