@@ -53,7 +53,8 @@ enum chunk_kind { CHUNK_SCRIPT, CHUNK_LIBRARY };
 struct library_state {
     int ref;          /* Lua registry reference, or LUA_NOREF if the library is not loaded. */
     bool changed;     /* The latest call may have changed the objects that it could reach. */
-    uint32_t reloads; /* The number of calls after each of which the state is still discarded. */
+    uint32_t reloads; /* The number of calls of `unsaved` that will not try to save it. */
+    uint64_t unsaved; /* The hash of the name of a function whose objects could not be saved. */
     int64_t room;     /* The number of values that may still be saved. */
     /* The engine's settings, as the top-level code has left them. */
     struct json_options json;

@@ -10,6 +10,7 @@
  * An object's *copy* is a list of its upvalues, or of its metatable and then its keys and values in
  * the order of `next`. A function's *reach* is a list of objects. Both have a head: */
 #include "script/internal.h"
+#include "base/hash.h"
 
 #include <math.h>
 
@@ -27,7 +28,7 @@ enum {
 #define OBJECT_VALUES    12  /* a copy's own size, measured in values */
 #define VALUE_STEPS      10
 #define ADDED_KEYS_MAX   1000 /* in one table */
-#define RELOADS          32   /* calls until the next attempt to keep a library */
+#define RELOADS          32   /* calls of a function until the next attempt to save it */
 
 static int list_end(lua_State *L, int list)
 {
@@ -82,10 +83,12 @@ void library_state_drop(struct script_engine *e, struct library_state *s)
     s->ref = LUA_NOREF;
 }
 
+/* Only this function's calls skip the attempt, because the check for counters needs the copies. */
 static void give_up(struct script_engine *e, struct library_state *s)
 {
     library_state_drop(e, s);
     s->reloads = RELOADS;
+    s->unsaved = hash64_keyed(e->call->function, 0);
 }
 
 /* ---- saving ---- */
@@ -300,21 +303,23 @@ void library_state_end_call(struct script_engine *e, lua_State *L)
 
 void library_state_keep(struct script_engine *e, lua_State *L, struct library_state *s)
 {
-    if (s->reloads && --s->reloads) return;
+    if (s->reloads && s->unsaved == hash64_keyed(e->call->function, 0) && --s->reloads) return;
     lua_createtable(L, STATE_LATEST, 0);
     lua_pushvalue(L, -2), lua_rawseti(L, -2, STATE_FUNCTIONS);
     lua_newtable(L), lua_rawseti(L, -2, STATE_COPIES);
     lua_newtable(L), lua_rawseti(L, -2, STATE_REACHES);
     e->unbounded = true;
-    *s = (struct library_state){luaL_ref(L, LUA_REGISTRYINDEX),
-                                .room = (int64_t)(e->limits.memory / MEMORY_PER_VALUE),
-                                .json = e->codec.json, .stride = e->stride, .version = e->version};
+    *s = (struct library_state){
+        luaL_ref(L, LUA_REGISTRYINDEX), .reloads = s->reloads,
+        .unsaved = s->unsaved,          .room = (int64_t)(e->limits.memory / MEMORY_PER_VALUE),
+        .json = e->codec.json,          .stride = e->stride,
+        .version = e->version};
     e->unbounded = false;
 }
 
 bool library_state_reuse(struct script_engine *e, lua_State *L, struct library_state *s)
 {
-    if (s->ref != LUA_NOREF && s->changed && !restore(L, s)) give_up(e, s);
+    if (s->ref != LUA_NOREF && s->changed && !restore(L, s)) library_state_drop(e, s);
     if (s->ref == LUA_NOREF) return false;
     s->changed = false;
     e->codec.json = s->json;

@@ -319,6 +319,21 @@ TEST(a_call_that_counts_in_a_variable_of_its_library_fails_and_writes_nothing)
     fixture_deinit(&f);
 }
 
+TEST(a_counter_is_found_whatever_the_calls_before_it_have_done)
+{
+    static const char code[] =
+        VARIABLES "redis.register_function('counts', function() n = n + 1 end) "
+                  "redis.register_function('removes', function() t.x = nil return 1 end) "
+                  "redis.register_function('resumes', function() return co() end)";
+    struct fixture f;
+    fixture_init(&f);
+    for (int i = 0; i < 6; i++) {
+        assert_string_equal(call(&f, i < 3 ? "removes" : "resumes", code), "1");
+        assert_non_null(strstr(call(&f, "counts", code), "the number 'n'"));
+    }
+    fixture_deinit(&f);
+}
+
 TEST(a_call_pays_neither_for_other_functions_nor_for_tables_that_it_only_reads)
 {
     static const char code[] =
