@@ -671,6 +671,34 @@ TEST(a_blocking_command_stores_its_nil_when_its_wait_ends)
     cluster_deinit(&c);
 }
 
+TEST(a_waiting_command_with_a_token_ignores_a_key_that_gets_another_type)
+{
+    static const char *const cases[][3] = {
+        {"BLPOP {a}2 a 0", "RPUSH a x", POPPED("x")},
+        {"BRPOP b a 0", "RPUSH a x", POPPED("x")},
+        {"BLMPOP 0 2 b a LEFT", "RPUSH a x", "*2\r\n$1\r\na\r\n*1\r\n$1\r\nx\r\n"},
+        {"BZPOPMIN {a}2 a 0", "ZADD a 1 x", "*3\r\n$1\r\na\r\n$1\r\nx\r\n$1\r\n1\r\n"},
+        {"BLPOP a b 1", "EXISTS b", "*-1\r\n"},
+        {"BLMOVE b a LEFT LEFT 1", "EXISTS b", "*-1\r\n"}};
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0), *other = client_open(&c, 1);
+    for (uint32_t i = 0; i < COUNT_OF(cases); i++) {
+        client_sendf(k, "IDEMPOTENT t%u %s", i, cases[i][0]);
+        cluster_run(&c, 300);
+        client_check(other, "MSET {a}2 text b text", "+OK\r\n");
+        client_check(other, cases[i][1], ":1\r\n");
+        client_expect(k, cases[i][2]);
+        client_sendf(other, "IDEMPOTENT t%u %s", i, cases[i][0]);
+        client_expect(other, cases[i][2]);
+        client_sendf(other, "IDEMPOTENT first%u %s", i, cases[i][0]);
+        client_expect(other,
+                      "-WRONGTYPE Operation against a key holding the wrong kind of value\r\n");
+        client_check(other, "DEL a {a}2 b", ":2\r\n");
+    }
+    cluster_deinit(&c);
+}
+
 TEST(two_waiting_copies_get_the_same_item_after_a_failover_and_leave_the_next_to_others)
 {
     for (int items = 1; items <= 2; items++) {

@@ -243,7 +243,8 @@ static void add_group(void *ctx, const struct blocking_item *item)
 }
 
 /* Returns true if the command pops from the first ready one of its keys, so that it can be
- * rewritten for a single key. A token is bound to the arguments, so its wrapper never can. */
+ * rewritten for a single key. A token is bound to the arguments, so only the leader can rewrite
+ * its command. */
 static bool may_narrow(const struct command *c)
 {
     return (c->blocks_on == 'l' || c->blocks_on == 'z') && c->last != 2;
@@ -382,6 +383,7 @@ static void retry_command(struct blocked *b, struct bytes key)
         r->node->now - r->arrived_at > IMMEDIATE_NS + node_cluster_allowance(r->node);
     stop_waiting(b);
     if (one) narrow(b, buf_bytes(&copy));
+    if (has_token(r)) r->command = idempotency_wrap_blocking(TRY_WOKEN, r->args.v);
     cancel_if_ended(b);
     dispatch_retry(r, r->node->now);
 }
@@ -424,7 +426,7 @@ static void finish(struct blocked *b)
     if (b->r->client->conn->ended) close_without_reply(b->r);
     if (has_token(b->r) && !b->r->failure.why) {
         /* Without a stored nil, a delayed copy could take an item that no client receives. */
-        b->r->command = idempotency_wrap_blocking(true, b->r->args.v);
+        b->r->command = idempotency_wrap_blocking(TRY_LAST, b->r->args.v);
         uint64_t now = b->r->node->now, late_ns = now > b->deadline ? now - b->deadline : 0;
         return dispatch_retry(b->r, now - (late_ns < LATE_NS_MAX ? late_ns : LATE_NS_MAX));
     }

@@ -17,7 +17,7 @@ static void send_with_token(struct client *c, struct cmd_args token, const struc
     const struct command *once = idempotency_wrap(token, cmd->flags, a.v);
     if (blocking_timeout(cmd, request, &(uint64_t){0}) &&
         node_cluster_version(c->node) >= CLUSTER_VERSION_ONCE_WAIT)
-        once = idempotency_wrap_blocking(false, a.v);
+        once = idempotency_wrap_blocking(TRY_FIRST, a.v);
     dispatch_keyed(c, once, &a, false, out);
     mem_free(a.v);
 }

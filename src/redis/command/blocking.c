@@ -1,6 +1,7 @@
 /* The conditions that blocking commands wait for, and SYNOD AWAIT and SYNOD PASS. */
 #include "redis/command/blocking.h"
 #include "base/array.h"
+#include "base/mem.h"
 #include "redis/command/follow.h"
 #include "redis/encoding/stream_rows.h"
 #include "redis/command/tables.h"
@@ -95,6 +96,35 @@ bool blocking_narrow(const struct command *c, const struct cmd_args *a, struct b
 }
 
 /* ---- evaluation at the leader ---- */
+
+struct first_fit {
+    struct view *view;
+    struct bytes key;
+    bool found;
+};
+
+static void find_fit(void *ctx, const struct blocking_item *item)
+{
+    struct first_fit *f = ctx;
+    struct object o;
+    if (f->found || f->view->missed || object_peek(f->view, item->key, &o) == OBJECT_MISSED) return;
+    f->found = o.type == (item->kind == 'l' ? OBJECT_LIST : OBJECT_ZSET);
+    f->key = item->key;
+}
+
+void blocking_run_after_wait(const struct command *c, struct view *v, const struct cmd_args *a,
+                             struct reply *out)
+{
+    struct first_fit f = {v};
+    struct cmd_args narrowed;
+    if (c->blocks_on != 'l' && c->blocks_on != 'z') return command_run(c, v, a, out);
+    blocking_items(c, a, find_fit, &f);
+    if (v->missed) return;
+    if (!f.found) return reply_nil_array(out);
+    struct bytes *arg = mem_alloc((a->count + 1) * sizeof *arg);
+    command_run(c, v, blocking_narrow(c, a, f.key, arg, &narrowed) ? &narrowed : a, out);
+    mem_free(arg);
+}
 
 void blocking_await_items(const struct cmd_args *a, blocking_each *each, void *ctx)
 {

@@ -53,6 +53,11 @@ void blocking_items(const struct command *c, const struct cmd_args *a, blocking_
 bool blocking_narrow(const struct command *c, const struct cmd_args *a, struct bytes key,
                      struct bytes *v, struct cmd_args *out);
 
+/* Like command_run, for a blocking command that has waited. As in Redis, a pop then treats a key of
+ * another type as missing. */
+void blocking_run_after_wait(const struct command *c, struct view *v, const struct cmd_args *a,
+                             struct reply *out);
+
 /* The layout of the arguments of XREAD or XREADGROUP. stream_read_shape (stream_read.c) fills it
  * in, and returns false if the arguments are invalid. */
 struct stream_read_shape {

@@ -1,6 +1,7 @@
 #include "redis/command/idempotency.h"
 #include "redis/command/notify.h"
 #include "base/hash.h"
+#include "redis/command/blocking.h"
 #include "redis/command/database.h"
 #include "redis/command/full_disk.h"
 #include "redis/command/multi.h"
@@ -49,10 +50,13 @@ const struct command *idempotency_wrap(struct cmd_args token, uint32_t flags, st
     return command_named(adds_data ? "synod|once" : "synod|once-free");
 }
 
-const struct command *idempotency_wrap_blocking(bool is_last, struct bytes *head)
+const struct command *idempotency_wrap_blocking(enum blocking_try which, struct bytes *head)
 {
-    head[1] = is_last ? BYTES("ONCE-LAST") : BYTES("ONCE-WAIT");
-    return command_named(is_last ? "synod|once-last" : "synod|once-wait");
+    static const char *const names[][2] = {[TRY_FIRST] = {"ONCE-WAIT", "synod|once-wait"},
+                                           [TRY_WOKEN] = {"ONCE-WOKEN", "synod|once-woken"},
+                                           [TRY_LAST] = {"ONCE-LAST", "synod|once-last"}};
+    head[1] = bytes_str(names[which][0]);
+    return command_named(names[which][1]);
 }
 
 bool idempotency_accepts(const struct command *c)
@@ -235,7 +239,7 @@ static void completion_reply(const struct completion *k, const struct view *v, u
 
 /* ---- evaluation ---- */
 
-enum run_mode { RUN_PLAIN, RUN_WATCH_FAILED, RUN_MAY_WAIT };
+enum run_mode { RUN_PLAIN, RUN_WATCH_FAILED, RUN_FIRST_TRY, RUN_WOKEN, RUN_LAST_TRY };
 
 /* Whether a script adds data is known only after it has run. */
 static void check_effects(struct view *v, size_t reply_bytes)
@@ -253,6 +257,8 @@ static void run_and_store(struct view *v, struct bytes row, const struct command
     struct view_mark start = view_mark(v);
     if (mode == RUN_WATCH_FAILED)
         reply_nil_array(out);
+    else if (mode == RUN_WOKEN || mode == RUN_LAST_TRY)
+        blocking_run_after_wait(c, v, request, out);
     else
         command_run(c, v, request, out);
     if (v->missed || v->refused) return;
@@ -262,7 +268,7 @@ static void run_and_store(struct view *v, struct bytes row, const struct command
     /* Clients answer NOSCRIPT by sending the same request with the code. */
     if (lacks_code(c, request)) return;
     struct bytes reply = bytes_of(out->out->data + before, out->out->size - before);
-    if (mode == RUN_MAY_WAIT && reply_parse(reply).type == REPLY_TYPE_NIL) {
+    if ((mode == RUN_FIRST_TRY || mode == RUN_WOKEN) && reply_parse(reply).type == REPLY_TYPE_NIL) {
         buf_truncate(out->out, before);
         return reply_i64(out, 0);
     }
@@ -307,7 +313,11 @@ static void run_with_token(struct view *v, const struct cmd_args *a, struct repl
 
 void idempotency_run(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    run_with_token(v, a, out, bytes_equal_nocase(a->v[1], "once-wait") ? RUN_MAY_WAIT : RUN_PLAIN);
+    enum run_mode mode = bytes_equal_nocase(a->v[1], "once-wait")    ? RUN_FIRST_TRY
+                         : bytes_equal_nocase(a->v[1], "once-woken") ? RUN_WOKEN
+                         : bytes_equal_nocase(a->v[1], "once-last")  ? RUN_LAST_TRY
+                                                                     : RUN_PLAIN;
+    run_with_token(v, a, out, mode);
 }
 
 void idempotency_run_watch_failed(struct view *v, const struct cmd_args *a, struct reply *out)

@@ -59,9 +59,11 @@ bool idempotency_parse_lifetime(struct cmd_args token, struct token_lifetime *ou
  * that form's command. `flags` are those of the request's commands. The arguments are borrowed. */
 const struct command *idempotency_wrap(struct cmd_args token, uint32_t flags, struct bytes *head);
 /* Turns such a head into the form for a try of a blocking command, and returns that form's command.
- * Unless the try `is_last`, a nil is not stored, and the reply is an integer instead, which no
- * blocking command has. Needs CLUSTER_VERSION_ONCE_WAIT. */
-const struct command *idempotency_wrap_blocking(bool is_last, struct bytes *head);
+ * Before the last try, a nil is not stored, and the reply is an integer instead, which no blocking
+ * command has. Only the first try rejects a key of another type. Needs CLUSTER_VERSION_ONCE_WAIT.
+ */
+enum blocking_try { TRY_FIRST, TRY_WOKEN, TRY_LAST };
+const struct command *idempotency_wrap_blocking(enum blocking_try which, struct bytes *head);
 
 /* For "SYNOD ONCE token command..." (the internal form of a request with an idempotency token),
  * returns the wrapped command and sets `request` to its arguments, which are a slice of `a`.
