@@ -270,16 +270,6 @@ static bool modes_compatible(uint8_t held, enum lock_mode requested)
     return held == LOCK_SHARED && requested == LOCK_SHARED;
 }
 
-/* Like lock_next, but returns only locks that prevent `o` from acquiring the item. `o` is NULL for
- * a requester without locks. */
-static struct lock *conflict(const struct lock_table *l, const struct item *i,
-                             const struct lock_owner *o, const struct lock *after)
-{
-    struct lock *k = lock_next(l, i, after);
-    while (k && (k->owner == o || modes_compatible(k->mode, i->mode))) k = lock_next(l, i, k);
-    return k;
-}
-
 /* An owner may hold both a record and a key with the same bytes. */
 static struct lock *lock_of(const struct lock_table *l, const struct item *i,
                             const struct lock_owner *o)
@@ -287,6 +277,18 @@ static struct lock *lock_of(const struct lock_table *l, const struct item *i,
     struct lock *k = lock_next(l, i, NULL);
     while (k && (k->owner != o || (k->mode == LOCK_RECORD) != (i->mode == LOCK_RECORD)))
         k = lock_next(l, i, k);
+    return k;
+}
+
+/* Like lock_next, but returns only locks that prevent `o` from acquiring the item. `o` is NULL for
+ * a requester without locks. */
+static struct lock *conflict(const struct lock_table *l, const struct item *i,
+                             const struct lock_owner *o, const struct lock *after)
+{
+    /* A passer repeats its shared locks when it upgrades another one. */
+    if (o && o->has_passed && i->mode == LOCK_SHARED && lock_of(l, i, o)) return NULL;
+    struct lock *k = lock_next(l, i, after);
+    while (k && (k->owner == o || modes_compatible(k->mode, i->mode))) k = lock_next(l, i, k);
     return k;
 }
 
@@ -421,6 +423,11 @@ static bool has_priority(const struct lock_owner *o, const struct lock_request *
            locks_older(&(struct lock_request){.id = o->id, .start = o->start}, request);
 }
 
+static bool passes(const struct lock_request *request, const struct lock_owner *o)
+{
+    return request->passes && o->is_slow && !o->committing && has_priority(o, request);
+}
+
 /* Returns true if the request must wait for this conflicting lock. */
 static bool lock_blocks(const struct lock *k, const struct item *i,
                         const struct lock_request *request)
@@ -429,7 +436,7 @@ static bool lock_blocks(const struct lock *k, const struct item *i,
     if (i->mode == LOCK_SHARED && !request->acquires) return o->committing;
     bool revoked =
         k->revocable && o->state == LOCK_OPEN && o->active_at < request->aborts_readers_before;
-    return !revoked && has_priority(o, request);
+    return !revoked && !passes(request, o) && has_priority(o, request);
 }
 
 /* Returns false if only locks on single keys can conflict with the request. */
@@ -546,7 +553,7 @@ uint32_t locks_wound(struct lock_table *l, const struct lock_request *request)
         struct item i = item_of(next);
         group_use_add(&use, next);
         if (i.mode == LOCK_SHARED && !request->acquires) continue;
-        for (struct lock *k; (k = conflict(l, &i, self, NULL));) {
+        for (struct lock *k; (k = conflict(l, &i, self, NULL)) && !passes(request, k->owner);) {
             bool reader = has_priority(k->owner, request);
             ASSERT(k->owner->state == LOCK_OPEN);
             readers += reader;
@@ -563,22 +570,29 @@ uint32_t locks_wound(struct lock_table *l, const struct lock_request *request)
 enum locks_result locks_take(struct lock_table *l, struct txn_id id, uint64_t start,
                              struct bytes items, uint64_t now)
 {
-    struct lock_owner *o = locks_find(l, id);
-    struct lock_request request = {id, o ? o->start : start, items, .acquires = true};
-    struct reader r = reader_of(items);
+    return locks_take_request(l, (struct lock_request){id, start, items, .acquires = true}, now);
+}
+
+enum locks_result locks_take_request(struct lock_table *l, struct lock_request request,
+                                     uint64_t now)
+{
+    struct lock_owner *o = locks_find(l, request.id);
+    struct reader r = reader_of(request.items);
     uint64_t began;
 
+    if (o) request.start = o->start;
     ASSERT(!o || o->state == LOCK_OPEN);
     if (locks_any_conflict(l, &request)) {
         if (locks_blocked(l, &request, &began)) return LOCKS_WAIT;
         (void)locks_wound(l, &request);
     }
     if (!o) {
-        o = owner_begin(l, id, start, LOCK_OPEN);
+        o = owner_begin(l, request.id, request.start, LOCK_OPEN);
         o->began_at = now;
-        if (start > l->newest) l->newest = start;
+        if (request.start > l->newest) l->newest = request.start;
     }
     o->at = now;
+    o->has_passed |= request.passes;
     for (struct lock_item i; locks_next_item(&r, &i);) lock_grant(l, o, i);
     return LOCKS_TAKEN;
 }
@@ -640,6 +654,12 @@ void locks_copy(struct lock_table *to, const struct lock_table *from)
     }
 }
 
+void locks_mark_slow(struct lock_table *l, struct lock_owner *o)
+{
+    l->slow_owners += !o->is_slow;
+    o->is_slow = true;
+}
+
 void locks_mark_committing(struct lock_owner *o, uint64_t now)
 {
     if (!o->committing) o->committing_at = now;
@@ -666,6 +686,7 @@ void locks_drop(struct lock_table *l, struct lock_owner *o)
     *(o->previous ? &o->previous->next : &l->first) = o->next;
     *(o->next ? &o->next->previous : &l->last) = o->previous;
     l->owners--;
+    l->slow_owners -= o->is_slow;
     mem_free((void *)o->record.data);
     mem_free(o);
 }
@@ -705,9 +726,32 @@ static bool has_bypassed(const struct lock_owner *searcher, const struct lock_ow
            prefixes_cover_owner(buf_bytes(&searcher->prefixes), writer);
 }
 
+bool locks_is_passing(const struct lock_table *l, const struct lock_owner *reader,
+                      const struct lock_owner *writer)
+{
+    for (const struct lock *k = reader->has_passed ? reader->locks : NULL; k; k = k->next) {
+        struct item i = item_of_lock(k);
+        const struct lock *other = conflict(l, &i, NULL, NULL);
+        if (other && other->owner == reader) continue;
+        if (k->mode == LOCK_SHARED && other && (!writer || other->owner == writer)) return true;
+    }
+    return false;
+}
+
+static void abort_passers(struct lock_table *l, const struct lock_owner *o)
+{
+    for (struct lock_owner *other = l->first, *next; other; other = next) {
+        next = other->next;
+        if (!locks_is_passing(l, other, o)) continue;
+        ASSERT(other->state == LOCK_OPEN);
+        locks_abort(l, other, LOCK_LOSS_CONFLICT);
+    }
+}
+
 /* The other side is still open, because it would have aborted `o` when it began to commit. */
 void locks_abort_bypassing(struct lock_table *l, const struct lock_owner *o)
 {
+    if (o->is_slow) abort_passers(l, o);
     if (!l->searchers || !(o->bypassed || o->searches)) return;
     for (struct lock_owner *other = l->first, *next; other; other = next) {
         next = other->next;
@@ -835,6 +879,13 @@ void locks_clear(struct lock_table *l)
     *l = (struct lock_table){.tokens = l->tokens};
 }
 
+static bool may_coexist(const struct lock *shared, const struct lock *exclusive)
+{
+    const struct lock_owner *reader = shared->owner, *writer = exclusive->owner;
+    return shared->mode == LOCK_SHARED && reader->has_passed && reader->state == LOCK_OPEN &&
+           writer->is_slow && !writer->committing;
+}
+
 static uint32_t owner_check(const struct lock_table *l, const struct lock_owner *o)
 {
     uint32_t held = 0;
@@ -846,7 +897,8 @@ static uint32_t owner_check(const struct lock_table *l, const struct lock_owner 
         struct item i = item_of((struct lock_item){k->mode, k->db, bytes_of(k->key, k->size)});
         ASSERT(k->owner == o && k->mode <= LOCK_RECORD && k->hash == i.hash);
         ASSERT(lock_of(l, &i, o) == k); /* The lock is reachable and unique. */
-        ASSERT(!conflict(l, &i, o, NULL));
+        for (const struct lock *other = NULL; (other = conflict(l, &i, o, other));)
+            ASSERT(may_coexist(k, other) || may_coexist(other, k));
     }
     return held;
 }
@@ -854,18 +906,19 @@ static uint32_t owner_check(const struct lock_table *l, const struct lock_owner 
 void locks_check(const struct lock_table *l)
 {
     const struct lock_owner *last = NULL;
-    uint32_t owners = 0, held = 0, chained = 0, scanners = 0, searchers = 0;
+    uint32_t owners = 0, held = 0, chained = 0, scanners = 0, searchers = 0, slow = 0;
     for (const struct lock_owner *o = l->first; o; last = o, o = o->next, owners++) {
         ASSERT(o->previous == last);
         held += owner_check(l, o);
         scanners += locks_many(o);
         searchers += o->searches;
+        slow += o->is_slow;
         for (const struct lock_owner *k = l->first; k && o->dbs.scanned; k = k->next)
             ASSERT(k == o || !(k->dbs.written & o->dbs.scanned));
     }
     for (uint32_t b = 0; l->bucket && b <= l->mask; b++)
         for (const struct lock *k = l->bucket[b]; k; k = k->chain) chained++;
-    ASSERT(l->scanners == scanners && l->searchers == searchers);
+    ASSERT(l->scanners == scanners && l->searchers == searchers && l->slow_owners == slow);
     ASSERT(l->last == last && l->owners == owners && l->ids.count <= owners);
     ASSERT((l->mask & (l->mask + 1)) == 0);
     ASSERT(l->held == held && chained == held && held <= (l->bucket ? l->mask + 1 : 0));

@@ -18,6 +18,10 @@
  * prepared owner never waits. Age is the pair (start, id), and a retried transaction keeps its
  * start.
  *
+ * A transaction that only reads may *pass* an older open owner that is slow: it gets its shared
+ * lock despite that owner's exclusive one, and precedes the owner in the serial order. The owner
+ * aborts it when it begins to commit. A passer must not prepare, because it could not be aborted.
+ *
  * Iteration order is deterministic. The table copies all bytes passed to it.
  *
  * Threading: event loop only. */
@@ -104,6 +108,8 @@ struct lock_owner {
     /* Set by the caller for a transaction that may be idle or waiting. Prefix locks are then
      * granted despite its locks, until one side begins to commit (locks_abort_bypassing). */
     bool bypassed;
+    bool is_slow;        /* see locks_mark_slow */
+    bool has_passed;     /* It has taken locks with lock_request.passes. */
     struct buf prefixes; /* The prefixes of all those locks, as blobs. */
     /* The transaction is prepared (two-phase commit) or about to be, so readers of the keys that it
      * writes must wait. */
@@ -142,6 +148,7 @@ struct lock_table {
      * the whole group. If both are 0, no key is locked. */
     uint32_t held, scanners;
     uint32_t searchers; /* The number of those transactions that hold a LOCK_PREFIX. */
+    uint32_t slow_owners;
     /* The set of enum lock_skipper that have skipped a key while prefix locks were held without a
      * gap. */
     uint8_t skipped_by;
@@ -209,7 +216,16 @@ struct lock_request {
      * transaction that has only read the key, and ran its last command before this time. 0 disables
      * this. */
     uint64_t aborts_readers_before;
+    bool passes; /* It passes slow owners, and all claims. Its items must be shared locks. */
 };
+/* Like locks_take. A transaction that is in the table keeps its own start time. */
+enum locks_result locks_take_request(struct lock_table *l, struct lock_request request,
+                                     uint64_t now);
+/* Returns true if `reader` shares a key with `writer`, which it has passed; NULL stands for any. */
+bool locks_is_passing(const struct lock_table *l, const struct lock_owner *reader,
+                      const struct lock_owner *writer);
+/* Lets readers pass an open owner until it begins to commit. */
+void locks_mark_slow(struct lock_table *l, struct lock_owner *o);
 /* Returns true if lock request `a` is older than `b`, and so wins a conflict with it. Compares the
  * transactions' start times, then their ids. */
 bool locks_older(const struct lock_request *a, const struct lock_request *b);
@@ -258,8 +274,8 @@ void locks_mark_committing(struct lock_owner *o, uint64_t now);
 /* Returns true if a lock on many keys in `wide`, which is a LOCK_GROUP, LOCK_CLEAR or LOCK_PREFIX,
  * conflicts with a lock in `other`. Both are valid lists of lock items. */
 bool locks_items_cover(struct bytes wide, struct bytes other);
-/* Call when the transaction begins to commit. Aborts the searches that have bypassed it, and the
- * transactions that its own searches have bypassed. */
+/* Call when the transaction begins to commit. Aborts the readers that have passed it, the searches
+ * that have bypassed it, and the transactions that its own searches have bypassed. */
 void locks_abort_bypassing(struct lock_table *l, const struct lock_owner *o);
 /* Releases the transaction's prefix locks. It keeps its entry and its token. */
 void locks_release_prefixes(struct lock_table *l, struct lock_owner *o);

@@ -172,6 +172,27 @@ TEST(other_keys_of_the_group_are_served_between_the_pieces_of_a_staged_write)
     cluster_deinit(&c);
 }
 
+/* The script waits at `c` until the write has ended and its client has written `b`. */
+TEST(a_cross_group_read_passes_an_offloaded_write_and_runs_again_if_that_ends_first)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 4, 1);
+    struct client *k = client_open(&c, 0), *reader = client_open(&c, 0), *gate = client_open(&c, 0);
+    client_check(gate, "BEGIN\r\nSET c 1", OK OK);
+    slow_disks(&c, 25);
+    send_many(k, "a");
+    cluster_run(&c, 30);
+    client_sendf(reader, "EVAL_RO \"local a = redis.call('scard', 'a') redis.call('get', 'c') "
+                         "return {a, redis.call('exists', 'b')}\" 1 a");
+    client_check(client_open(&c, 0), "MULTI\r\nSCARD a\r\nEXISTS b\r\nEXEC",
+                 OK QUEUED QUEUED "*2\r\n:0\r\n:0\r\n");
+    client_expect(k, ":12000\r\n");
+    client_check(k, "SET b 1", OK);
+    client_check(gate, "ROLLBACK", OK);
+    client_expect(reader, "*2\r\n:12000\r\n:1\r\n");
+    cluster_deinit(&c);
+}
+
 TEST(an_offloaded_write_that_loses_its_locks_is_restarted, CI)
 {
     struct cluster c;

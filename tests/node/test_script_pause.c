@@ -453,6 +453,101 @@ TEST(a_long_script_delays_no_other_key_and_is_killed_from_any_node)
     rig_deinit(&r);
 }
 
+#define BOTH(a, b) "*2\r\n$1\r\n" a "\r\n$1\r\n" b "\r\n"
+
+/* MULTI keeps the reads from being served at a cut. */
+static void send_reads(struct client *k)
+{
+    client_check(k, "MULTI\r\nGET a\r\nGET b\r\nEXEC", OK QUEUED QUEUED);
+}
+
+TEST(a_cross_group_read_waits_neither_for_a_long_script_nor_for_the_writers_behind_it, CI)
+{
+    static const char *const forever[] = {FOREVER "a", "EVAL \"while true do end\" 2 a b"};
+    for (uint32_t i = 0; i < 4; i++) {
+        struct rig r;
+        rig_init(&r, 4);
+        struct client *k = client_open(&r.c, r.other), *writer = client_open(&r.c, r.leader);
+        client_check(k, "MSET a 1 b 2", OK);
+        client_sendf(k, "%s", forever[i % 2]);
+        await_running(&r, 1);
+        if (i / 2) client_sendf(writer, "MSET a 3 b 4");
+        cluster_run(&r.c, 5);
+        for (uint32_t node = 0; node < 3; node++) {
+            struct client *reader = client_open(&r.c, (r.other + node) % 3);
+            uint64_t began = world_now(r.c.w);
+            send_reads(reader);
+            client_expect(reader, BOTH("1", "2"));
+            client_check(reader, "EVAL_RO \"return redis.call('mget', 'a', 'b')\" 0",
+                         BOTH("1", "2"));
+            assert_in_range(world_now(r.c.w) - began, 0, 100 * MILLISECOND);
+        }
+        client_check(client_open(&r.c, 0), "SCRIPT KILL", OK);
+        client_expect(k, KILLED);
+        if (i / 2) client_expect(writer, OK);
+        rig_deinit(&r);
+    }
+}
+
+/* The reader passes the script at `a`, and waits at `c` until the script has written `a` and `b`.
+ */
+TEST(a_read_that_has_passed_a_script_runs_again_if_the_script_commits_first)
+{
+    struct rig r;
+    rig_init(&r, 4);
+    struct client *reader = client_open(&r.c, r.leader), *holder = client_open(&r.c, r.leader);
+    client_check(holder, "MSET a 1 b 1\r\nBEGIN\r\nSET c 1", OK OK OK);
+    struct client *gate = close_gate(&r, r.leader);
+    struct client *k = send_and_pause(&r, "EVAL \"" SPIN "redis.call('incr', '{a}gate') "
+                                          "return redis.call('mset', 'a', 2, 'b', 2)\" 2 a b");
+    client_sendf(reader, "EVAL_RO \"local a = redis.call('get', 'a') redis.call('get', 'c') "
+                         "return {a, redis.call('get', 'b')}\" 1 a");
+    cluster_run(&r.c, 50);
+    client_check(gate, "COMMIT", OK);
+    client_expect(k, OK);
+    client_check(holder, "COMMIT", OK);
+    client_expect(reader, BOTH("2", "2"));
+    rig_deinit(&r);
+}
+
+/* The script has read the data while it was live, and makes it persistent. */
+TEST(a_read_that_passes_a_script_reports_nothing_as_expired_that_the_script_revives, CI)
+{
+    struct rig r;
+    rig_init(&r, 4);
+    struct client *reader = client_open(&r.c, r.leader);
+    client_check(reader, "SET a 1 PX 60\r\nSET b 2", OK OK);
+    struct client *k = client_open(&r.c, r.other);
+    client_sendf(k, "EVAL \"redis.call('persist', 'a') while true do end\" 1 a");
+    await_running(&r, 1);
+    cluster_run(&r.c, 70);
+    send_reads(reader);
+    cluster_run(&r.c, 50);
+    assert_int_equal(reader->got.size, 0);
+    client_check(client_open(&r.c, 0), "SCRIPT KILL", OK);
+    client_expect(reader, "*2\r\n$-1\r\n$1\r\n2\r\n");
+    rig_deinit(&r);
+}
+
+/* Deleting both keys would need PREPARE. Only the group of `a` has reached their time. */
+TEST(a_read_that_has_passed_a_script_does_not_prepare)
+{
+    struct rig r;
+    rig_init(&r, 4);
+    struct client *reader = client_open(&r.c, r.leader);
+    client_check(reader, "SET a 1\r\nSET {a}2 1 PX 20000\r\nSET b 1 PX 20000", OK OK OK);
+    struct client *k = send_and_pause(&r, FOREVER "a");
+    uint64_t retried = TOTAL(&r, txn_retried);
+    cluster_advance_group_time(&r.c, r.c.member[0].node->slot_group[15495], 21000);
+    client_check(reader, "MULTI\r\nEXISTS a {a}2 b\r\nEXEC", OK QUEUED);
+    cluster_run(&r.c, 60);
+    assert_true(TOTAL(&r, txn_retried) > retried);
+    client_check(client_open(&r.c, 0), "SCRIPT KILL", OK);
+    client_expect(reader, "*1\r\n:1\r\n");
+    client_expect(k, KILLED);
+    rig_deinit(&r);
+}
+
 /* Neither command can run on another thread. The subscriber gets the message once. */
 TEST(a_long_exec_that_publishes_or_scans_runs_in_turns)
 {

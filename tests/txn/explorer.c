@@ -143,7 +143,8 @@ void group_chosen(uint32_t g, const struct xentry *e)
 uint32_t writers(uint32_t t)
 {
     uint32_t n = 0;
-    for (uint32_t g = 0; g < bound.groups; g++) n += access_of(t, g) == 'u' || exclusive(t, g);
+    for (uint32_t g = 0; g < bound.groups; g++)
+        n += strchr("uq", access_of(t, g)) || exclusive(t, g);
     return n;
 }
 
@@ -299,7 +300,7 @@ static uint16_t effects_of(const struct driver *d, uint32_t g)
 
 bool exclusive(uint32_t t, uint32_t g)
 {
-    if (strchr("uoc", access_of(t, g))) return w->txn[t].upgraded >> g & 1;
+    if (strchr("uqoc", access_of(t, g))) return w->txn[t].upgraded >> g & 1;
     return strchr("wab", access_of(t, g)) != NULL;
 }
 
@@ -360,7 +361,7 @@ static void evaluate(struct driver *d)
     }
     for (uint32_t i = 0; i < d->count; i++) {
         uint32_t g = d->group[i];
-        if (access_of(d->t, g) == 'u' && !exclusive(d->t, g)) {
+        if (strchr("uq", access_of(d->t, g)) && !exclusive(d->t, g)) {
             c->upgraded |= (uint8_t)(1 << g);
             step(d, TXN_EV_LOCK_MORE, i);
             return;

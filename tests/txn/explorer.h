@@ -143,6 +143,7 @@ struct bounds {
     /* Each transaction's access to each group's key: w (write), r (read), u (read, then write) or .
      * (none). With a or g, it is a single-group APPEND or GET instead of a transaction. With s, it
      * searches an index that covers the key. With b, it writes the key, and searches bypass it.
+     * With p or q, it is like r or u, but passes an earlier transaction that has b.
      * With o, a member of its batch writes the key, unless the optional lock is skipped (P1).
      * With c, a member that has watched the key since the start writes it, unless it has changed.
      */

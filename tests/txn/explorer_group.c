@@ -187,9 +187,12 @@ static void table_load_owner(uint32_t g, uint32_t t)
             search_page(g, t, false, &page, &items);
         else if (o->exclusive || !strchr("so", access_of(t, g)))
             group_items(g, o->exclusive, &items);
-        bool taken =
-            locks_take(&table, id_of_txn(t), start_of_txn(t), buf_bytes(&items), 0) == LOCKS_TAKEN;
+        struct lock_request request = {id_of_txn(t), start_of_txn(t), buf_bytes(&items),
+                                       .acquires = true};
+        request.passes = strchr("pq", access_of(t, g)) && !o->exclusive && table.slow_owners;
+        bool taken = locks_take_request(&table, request, 0) == LOCKS_TAKEN;
         ASSERT(taken);
+        if (access_of(t, g) == 'b') locks_mark_slow(&table, locks_find(&table, id_of_txn(t)));
         locks_find(&table, id_of_txn(t))->read_position = o->sees;
         locks_find(&table, id_of_txn(t))->committing = o->committing;
         locks_find(&table, id_of_txn(t))->bypassed = access_of(t, g) == 'b';
@@ -284,6 +287,13 @@ static void make_lock_optional(struct command_args *c)
     lock_args_encode(&lock, &c->page, c->v + c->args.count - LOCK_ARGS_COUNT);
 }
 
+static void make_lock_pass(struct command_args *c)
+{
+    struct lock_args lock = lock_args_decode(&c->args);
+    lock.only_reads = true;
+    lock_args_encode(&lock, &c->page, c->v + c->args.count - LOCK_ARGS_COUNT);
+}
+
 /* Encodes the first watch of the group's absent key (redis/command/multi.h). */
 static struct bytes watch_of(uint32_t g, struct buf *out)
 {
@@ -318,6 +328,7 @@ static void args_make(struct command_args *c, const struct xrequest *a)
         c->v[3] = bytes_of(n.data, 8), c->v[4] = bytes_of(n.data + 8, 8);
         c->v[5] = buf_bytes(&c->page);
         c->v[7] = bytes_of(n.data + 16, 8), c->v[9] = buf_bytes(&c->items);
+        if (strchr("pq", access_of(a->txn, a->group))) make_lock_pass(c);
         if (access_of(a->txn, a->group) == 'o') make_lock_optional(c);
         if (access_of(a->txn, a->group) == 'c') c->v[8] = watch_of(a->group, &c->page);
     } else if (a->kind == FINISH) {

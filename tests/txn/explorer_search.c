@@ -236,7 +236,7 @@ static bool take_access(const char *text)
     bound.txns = 0;
     while (*text) {
         size_t n = strcspn(text, ",");
-        if (bound.txns == TXNS || n > GROUPS || strspn(text, "cwruagsbo.") < n) return false;
+        if (bound.txns == TXNS || n > GROUPS || strspn(text, "cwruagsbopq.") < n) return false;
         char *access = bound.access[bound.txns++];
         memset(access, '.', GROUPS);
         memcpy(access, text, n);

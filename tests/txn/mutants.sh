@@ -34,6 +34,7 @@ expect_detected txn_late_release "$explorer" --access ww --crashes 0 --changes 0
 calm="--crashes 0 --changes 0 --losses 0"
 expect_detected batch_runs_skipped_member "$explorer" --access wo,ow $calm
 expect_detected lock_hides_failed_watch "$explorer" --access wc,.a $calm
+expect_detected passer_not_aborted "$explorer" --access bb,pp $calm
 expect_detected search_phantom_by_txn "$explorer" --access ww,ss $calm
 expect_detected search_ignores_prepared "$explorer" --access ww,ss $calm
 expect_detected search_phantom_by_command "$explorer" --access ss,a.,.a $calm

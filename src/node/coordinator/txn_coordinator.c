@@ -428,6 +428,7 @@ static void transaction_begin(struct transaction *t)
         transaction_set_stage(t, TXN_STAGE_OVER);
         return fail_with_error(t, FAILURE_CLIENT_GONE);
     }
+    t->only_reads = !t->r->writes;
     transaction_plan(t);
     if (t->kind == TXN_KIND_LEADER_SCRIPT && !transaction_may_begin_at_leader(t)) return;
     if (txn_batch_lock(t) || transaction_lock_stalled_first(t)) return;

@@ -50,8 +50,9 @@ static bool try_proceed(struct group *g, const struct lock_request *request, uin
 {
     struct node *n = g->node;
     struct lock_claim *ahead =
-        request->acquires ? lock_queue_find_blocker(&g->lock_queue, &g->locks, request, n->now)
-                          : NULL;
+        request->acquires && !request->passes
+            ? lock_queue_find_blocker(&g->lock_queue, &g->locks, request, n->now)
+            : NULL;
     uint64_t began;
     if (ahead) {
         ahead->has_waiters = true;
@@ -95,6 +96,7 @@ bool lock_order_admits_locks(struct group *g, const struct lock_request *request
     uint64_t stalls_at;
     if (!*claim && try_proceed(g, request, &stalls_at)) return true;
     if (!*claim) *claim = claim_begin(g, request, false);
+    (*claim)->request.passes = request->passes;
     return lock_order_retry(g, *claim);
 }
 
@@ -164,7 +166,7 @@ void lock_order_check(const struct group *g, const struct lock_claim *claim)
     item.mode = LOCK_SHARED;
     for (const struct lock_owner *o = g->locks.first; o; o = o->next) {
         struct lock_request holder = {.id = o->id, .start = o->start};
-        overtakers += o->state == LOCK_OPEN && o->began_at > claim->since &&
+        overtakers += o->state == LOCK_OPEN && !o->has_passed && o->began_at > claim->since &&
                       locks_older(&claim->request, &holder) && locks_has(&g->locks, o->id, item);
     }
     ASSERT(overtakers <= 1);

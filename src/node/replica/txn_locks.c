@@ -15,7 +15,7 @@
 #define TXN_PAUSE_DURATION (500 * MS)
 #define AGE_SHIFT          20 /* an age is a time in Unix ms, and a counter of this many bits */
 #define BYPASS_AGE         (100 * MS)   /* see bypass_interactive */
-#define STALLED_AFTER      (20 * MS)    /* see bypass_stalled */
+#define STALLED_AFTER      (20 * MS)    /* see bypass_stalled and mark_slow_writers */
 #define STALLED_AGE_MAX    (5000 * MS)  /* half of a transaction's default deadline */
 #define SEARCH_PAUSE       (20 * MS)    /* two ticks of eviction */
 #define RESHAPE_WAIT_MAX   (10000 * MS) /* a transaction's default deadline */
@@ -137,6 +137,23 @@ static void bypass_stalled(struct group *g)
         if (o->state != LOCK_OPEN || o->active_at || o->is_local || !o->dbs.written) continue;
         o->bypassed |= !o->committing && is_younger_than(n, o->start, STALLED_AGE_MAX) &&
                        group_due(g, o->began_at + STALLED_AFTER + allowance);
+    }
+}
+
+/* A read waits for a short transaction, whose commit would probably abort it otherwise. It does not
+ * wait for a long command (G18). The writers that it passes, and their claims, are older than it,
+ * so it starves none of them, and only they can abort it. */
+static void mark_slow_writers(struct group *g, const struct lock_args *lock)
+{
+    struct lock_request request;
+    uint64_t slow_ns = STALLED_AFTER + node_txn_allowance(g->node);
+    if (!txn_lock_request(&g->locks, lock, &request) ||
+        (!g->lock_queue.claims && !locks_any_conflict(&g->locks, &request)))
+        return;
+    for (struct lock_owner *o = g->locks.first; o; o = o->next) {
+        if (o->state != LOCK_OPEN || o->active_at || !o->dbs.written) continue;
+        if (!group_due(g, o->began_at + slow_ns)) break;
+        locks_mark_slow(&g->locks, o);
     }
 }
 
@@ -263,6 +280,7 @@ static bool lock_may_run(struct group *g, const struct command *cmd, const struc
         !locks_find(&g->locks, lock.id))
         return false; /* (seed 35000739) */
     if (is_delayed(g, &lock, claim)) return false;
+    if (lock.only_reads) mark_slow_writers(g, &lock);
     observe_ages(g);
     bool may = lock_in_order(g, cmd, a, &lock, claim);
     if (!(lock.page.traits & PAGE_SCANS)) return may;

@@ -143,6 +143,7 @@ void offload_free(struct request *r)
     /* the claim belongs to this lock owner */
     if (a->needs_more_locks) lock_order_leave(&r->lock.claim);
     if (owner_of(a)) {
+        if (a->result.view) locks_abort_bypassing(&a->group->locks, owner_of(a));
         locks_drop(&a->group->locks, owner_of(a));
         group_signal(a->group, WAIT_LOCK);
     }

@@ -16,6 +16,7 @@ struct lock_args lock_args_decode(const struct cmd_args *a)
     if (!txn_get_id(arg[ARG_TXN], &lock.id)) lock.id = (struct txn_id){0};
     lock.start = reader_u64(&start);
     lock.purpose = reader_u8(&start);
+    lock.only_reads = reader_u8(&start) != 0;
     lock.token = reader_u64(&token);
     lock.optional = reader_take(&token, reader_remaining(&token));
     lock.reverse = reader_u64(&reverse) != 0;
@@ -29,7 +30,8 @@ void lock_args_encode(const struct lock_args *lock, struct buf *storage,
     txn_put_id(storage, lock->id);
     size_t start_at = storage->size;
     buf_u64(storage, lock->start);
-    if (lock->purpose) buf_u8(storage, lock->purpose);
+    if (lock->purpose || lock->only_reads) buf_u8(storage, lock->purpose);
+    if (lock->only_reads) buf_u8(storage, 1);
     size_t token_at = storage->size;
     buf_u64(storage, lock->token);
     buf_append_bytes(storage, lock->optional);

@@ -33,7 +33,10 @@ struct lock_args {
     struct txn_id id; /* `txn`; zero if that is malformed */
     uint64_t start;   /* the transaction's age, 8 bytes; the older one wins a conflict */
     uint8_t purpose;  /* enum lock_purpose; encoded as an optional byte after `start` */
-    uint64_t token;   /* the lock token that this leader has granted before; 0: none yet */
+    /* The transaction expects to write nothing, and may pass slow owners (shard/lock_table.h). An
+     * optional byte after `purpose`, which release 0.13 ignores. */
+    bool only_reads;
+    uint64_t token; /* the lock token that this leader has granted before; 0: none yet */
     struct bytes lo, hi;
     bool reverse; /* 8 bytes; the range is read from its end */
     /* Further storage keys, which follow `reverse` as blobs. They are hints (shard/lookahead.h), so

@@ -480,10 +480,10 @@ static struct txn_record record_of(const struct lock_owner *o)
 void txn_prepare(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct txn_record r;
-    if (!open_owner_of(v, a)) {
-        reply_lost(v, number_of(a->v[3]), out);
-        return;
-    }
+    const struct lock_owner *o = open_owner_of(v, a);
+    /* A read may delete expired keys. The owner that it has passed must be able to abort it. */
+    if (!o || locks_is_passing(v->leader.locks, o, NULL))
+        return reply_lost(v, number_of(a->v[3]), out);
     if (!prepared_record_get(a->v[4], &r)) return reply_error(out, ERR_BAD);
     if (!slots_fit(v, r.effects)) return reply_other_slots(out);
     if (!follow_permits_commit(v, r.effects)) return;
@@ -668,10 +668,19 @@ bool txn_state_get(struct bytes in, struct txn_state *s)
 
 /* ---- lock handling before and after evaluation ---- */
 
+static bool are_all_shared(struct bytes items)
+{
+    struct reader r = reader_of(items);
+    for (struct lock_item i; locks_next_item(&r, &i);)
+        if (i.mode != LOCK_SHARED) return false;
+    return items.size > 0;
+}
+
 bool txn_lock_request(struct lock_table *l, const struct lock_args *lock, struct lock_request *out)
 {
     *out = (struct lock_request){lock->id, lock->start, lock->items, .acquires = true};
     const struct lock_owner *o = locks_find(l, out->id);
+    out->passes = lock->only_reads && l->slow_owners && are_all_shared(lock->items);
     if (out->start > l->newest) l->newest = out->start;
     if (o && o->state != LOCK_OPEN) return false;
     if (lock->token && (!o || o->token != lock->token)) return false;
@@ -683,7 +692,7 @@ static bool lock_admits(struct lock_table *l, const struct cmd_args *a, uint64_t
     struct lock_request request;
     struct lock_args lock = lock_args_decode(a);
     if (!txn_lock_request(l, &lock, &request)) return true; /* txn_lock replies with the error */
-    if (locks_take(l, request.id, request.start, request.items, now) == LOCKS_WAIT) return false;
+    if (locks_take_request(l, request, now) == LOCKS_WAIT) return false;
     if (lock_is_interactive(&lock))
         locks_note_command(l, locks_find(l, request.id), request.items,
                            lock.purpose == LOCK_FOR_BEGIN_READ, now);
@@ -813,7 +822,7 @@ struct lock_wait txn_blocking_key(const struct lock_table *l, const struct comma
         struct lock_args lock = lock_args_decode(a);
         /* A transaction that holds locks here can be wounded, and must learn that promptly. */
         if (locks_find(l, lock.id)) return b.found;
-        b.waiter = LOCK_WAITER_TXN;
+        b.waiter = lock.only_reads ? LOCK_WAITER_READ : LOCK_WAITER_TXN;
         b.start = lock.start;
         if (locks_items_valid(lock.items)) locks_items(lock.items, note_item, &b);
     } else if (!(c->flags & CMD_SYSTEM) && c->fanout == CMD_FANOUT_NONE) {

@@ -395,6 +395,7 @@ bool txn_batch_lock(struct transaction *t)
     txn_grow(&t->machine, t->state, t->parts);
     txn_queue_note_batch(t, 1 + b->count);
     for (uint32_t i = 0; i < b->count; i++) {
+        t->only_reads &= !b->member[i]->r->writes;
         transaction_plan_member(t, b->member[i]);
         multi_watched_each(txn_watches_of(b->member[i]->r), begin_watch, &b->unchanged);
         txn_queue_note_batch(b->member[i], 1 + b->count);

@@ -14,6 +14,7 @@
 #define RUN_TIME_MIN           (50 * MS) /* a transaction starts only with this much time left */
 #define RUN_TIME_MAX           (3000 * MS)
 #define RUN_TIME_SERVICE_TIMES 8u         /* service times that are added to RUN_TIME_MIN */
+#define READER_WAIT            (20 * MS)  /* for one owner; see reader_may_leave */
 #define BLOCKED_AFTER          (250 * MS) /* time spent waiting for a lock */
 #define PASS_ON_AFTER          (1000 * MS) /* without progress: a key that may be free changes owner */
 #define STALLED_AFTER          (3000 * MS) /* without progress: the cause is a lock, not the load */
@@ -411,6 +412,18 @@ static enum txn_admission refusal_of(const struct queue_entry *e)
     return stalled ? TXN_ADMIT_LOCKED : TXN_ADMIT_OVERLOAD;
 }
 
+/* A reader does not wait for a slow owner, because the leaders may let it pass (G18). */
+static bool reader_may_leave(const struct queue_entry *e)
+{
+    struct transaction *t = e->t;
+    const struct key_queue *q = e->queue;
+    if (t->r->writes) return false;
+    uint64_t usual_ns = q->owner->t->eval.long_running ? 0 : OUTLIER_FACTOR * q->service_ns;
+    uint64_t at = q->owner->started_at + READER_WAIT + node_txn_allowance(t->node) + usual_ns;
+    if (t->node->now < at) transaction_tick_at(t, u64_min(at, t->node->now + READER_WAIT));
+    return t->node->now >= at;
+}
+
 enum txn_admission txn_queue_admit(struct transaction *t)
 {
     struct node *n = t->node;
@@ -421,6 +434,10 @@ enum txn_admission txn_queue_admit(struct transaction *t)
     if (e->state == ENTRY_SUSPENDED) {
         release_all(e, false);
         place(e, false);
+    }
+    if (e->state == ENTRY_WAITING && reader_may_leave(e)) {
+        unlink_waiter(e);
+        start(e);
     }
     uint64_t refuse_at = t->began_at + n->config.txn_queue_ms * MS / REFUSAL_DELAY_DIVISOR;
     switch (e->state) {

@@ -10,7 +10,7 @@
  *   deadlock, and a long FIFO does not delay transactions on the waiters' other keys.
  * - The head of a FIFO starts when the key is released, even if its other keys are owned, so a
  *   transaction with several hot keys does not starve.
- * - Readers own nothing and do not wait for each other.
+ * - Readers own nothing and do not wait for each other, or for long behind one owner.
  *
  * An owner takes the transactions in its FIFOs into its batch (txn_batch.h). All functions run on
  * the event loop thread. */

@@ -292,6 +292,7 @@ static void send_lock(struct transaction *t, uint32_t i)
     struct lock_args lock = {.id = t->id,
                              .start = t->start,
                              .purpose = purpose_of(t),
+                             .only_reads = t->only_reads,
                              .token = p->token,
                              .lo = buf_bytes(&p->lo),
                              .hi = buf_bytes(&p->hi),

@@ -290,6 +290,7 @@ struct transaction {
     uint8_t stage; /* enum txn_stage */
     bool retryable, allowed_on_full_disk;
     bool wants_leaves; /* its LOCKs have the purpose LOCK_FOR_BATCH */
+    bool only_reads;   /* as in struct lock_args */
     /* The request has keys of one group only, so its leader could execute it too. It returns there
      * if it is rejected (txn_begin_promoted). */
     bool promoted;
