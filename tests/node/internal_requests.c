@@ -6,7 +6,9 @@
 #include "node/cluster/cluster.h"
 #include "node/features/jobs/internal.h"
 #include "node/frontend/frontend.h"
+#include "node/replica/background.h"
 #include "node/replica/hot_session.h"
+#include "shard/key_layout.h"
 
 void internal_send(struct node *n, const char *name, const struct cmd_args *a,
                    internal_reply_fn *done, void *ctx)
@@ -43,6 +45,31 @@ uint64_t internal_row_count(const struct node *n, uint32_t group)
     uint64_t digest, keys;
     enum engine_result r = layers_digest(group_of(n, group)->shard->layers, &digest, &keys);
     return r == ENGINE_FOUND ? keys : UINT64_MAX;
+}
+
+struct hash_copy {
+    struct bytes key;
+    uint64_t h48;
+};
+
+static void copy_to_hash(void *ctx, struct view *v)
+{
+    const struct hash_copy *c = ctx;
+    SCOPED_BUF row = {0};
+    struct bytes value;
+    keys_meta(&row, view_slot(v, c->key), 0, c->key);
+    if (view_get(v, buf_bytes(&row), &value) != VIEW_FOUND) return;
+    keys_meta_from(&row, view_slot(v, c->key), 0, c->h48);
+    buf_append_bytes(&row, c->key);
+    view_put(v, buf_bytes(&row), value);
+}
+
+void internal_copy_to_hash(struct node *n, struct bytes key, uint64_t h48)
+{
+    struct leader_write w = {copy_to_hash, &(struct hash_copy){key, h48}, .block = true};
+    node_begin_event(n);
+    enum shard_result result = replica_write(group_at_slot(n, node_slot(n, key)), &w, NULL);
+    ASSERT(result == SHARD_DONE);
 }
 
 void internal_flush_memtables(struct node *n)

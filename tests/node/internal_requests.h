@@ -23,6 +23,9 @@ void internal_run_standby_step(struct node *n, const struct cmd_args *a, interna
 uint32_t internal_txn_count(const struct node *n, uint32_t group);
 /* Returns the number of rows, of any kind, in the node's replica of the group. */
 uint64_t internal_row_count(const struct node *n, uint32_t group);
+/* Stores a second meta row for an existing key, as if its hash were `h48`. The node must lead the
+ * key's group. This stands in for keys whose hashes collide. */
+void internal_copy_to_hash(struct node *n, struct bytes key, uint64_t h48);
 /* Starts a flush of each memtable of the node. */
 void internal_flush_memtables(struct node *n);
 /* Returns a transaction id that names this node as the coordinator. */

@@ -1,6 +1,7 @@
 /* Behaviour that client libraries rely on: key iteration, one reply per request, and connection
  * setup. */
 #include "cluster.h"
+#include "internal_requests.h"
 
 #include "node/core/core.h"
 #include "redis/command/tables.h"
@@ -132,6 +133,43 @@ TEST(a_scan_page_that_exceeds_a_limit_fails_instead_of_ending_early, CI)
     expect_error(k, "EVAL \"return #redis.call('scan', 0, 'count', 1000)\" 0", "lower COUNT");
     assert_true(scan_page(k, 0, "COUNT 500", &keys) > 0);
     assert_int_equal(keys, 500);
+    cluster_deinit(&c);
+}
+
+/* Each key is listed twice: under its own hash, and under one of four that have the same cursor.
+ * The tag 06S is in slot 0, so that cursor is 0. */
+TEST(scan_and_delmatch_get_past_more_keys_with_one_cursor_than_fit_in_a_reply, CI)
+{
+    enum { KEYS = 200, NAME_BYTES = 50000 };
+    struct cluster c;
+    SCOPED_BUF key = {0};
+    uint32_t keys, total = 0, bookmarks = 0;
+    uint64_t cursor = 0;
+    cluster_init_large(&c, 2, 1, 1);
+    struct node *leader = c.member[cluster_leader(&c, 0)].node;
+    uint32_t other = 1 - cluster_leader(&c, 0);
+    struct client *k = client_open(&c, other);
+    for (int i = 0; i < KEYS; i++) {
+        buf_clear(&key);
+        buf_printf(&key, "{06S}%0*d", NAME_BYTES, i);
+        client_sendf(k, "SET %.*s v", (int)key.size, (const char *)key.data);
+        client_expect(k, "+OK\r\n");
+        internal_copy_to_hash(leader, buf_bytes(&key), (uint64_t)i % 4);
+    }
+    client_check(k, "SET innocent v", "+OK\r\n");
+    for (int i = 0; i < 2; i++) c.member[i].node->config.budget_bytes = NODE_SMALL_BUDGET - 1;
+    do {
+        cursor = scan_page(client_open(&c, other), cursor, "COUNT 20", &keys);
+        total += keys;
+        bookmarks += cursor >> 53 != 0;
+        assert_true((uint64_t)(double)cursor == cursor);
+    } while (cursor);
+    assert_int_equal(total, 2 * KEYS + 1);
+    assert_true(bookmarks > 1);
+    client_check(k, "SCAN 9007199254740994", "-ERR invalid cursor\r\n");
+    client_check(k, "SCAN 0 FROM x", "-ERR syntax error\r\n");
+    client_check(k, "SCAN 0 MATCH i* COUNT 1000", "*2\r\n$1\r\n0\r\n*1\r\n$8\r\ninnocent\r\n");
+    client_check(k, "DELMATCH {*\r\nEXISTS innocent", ":200\r\n:1\r\n");
     cluster_deinit(&c);
 }
 

@@ -90,21 +90,84 @@ static void fanout_all_slots(struct request *parent)
  *
  * A page takes as many steps as its COUNT needs, in any number of groups, or else it fails. It is
  * never shortened, because programs send a large COUNT and ignore the cursor, or treat an empty
- * page as the end of the scan. */
+ * page as the end of the scan.
+ *
+ * Only keys that were crafted to have one cursor (scan.h) end a page early, because no COUNT could
+ * divide them. This node then keeps their position in a *bookmark*, whose id is the client's
+ * cursor. */
+
+#define BOOKMARKS_MAX          64
+#define BOOKMARKS_PER_USER_MAX 4
+#define BOOKMARK_PAGE_DIVISOR  4 /* such a page ends at this fraction of the limit on replies */
+
+struct bookmark {
+    uint64_t id; /* 0: unused */
+    uint64_t cursor, made_at;
+    uint32_t user_id;
+    struct buf position;
+};
+
+void fanout_free(struct node *n)
+{
+    for (int i = 0; n->router.bookmarks && i < BOOKMARKS_MAX; i++)
+        buf_deinit(&n->router.bookmarks[i].position);
+    mem_free(n->router.bookmarks);
+}
+
+/* Returns the id. It is above all other cursors, and even, so that a double holds it exactly. */
+static uint64_t bookmark_add(const struct request *p, struct bytes position)
+{
+    struct node *n = p->node;
+    if (!n->router.bookmarks)
+        n->router.bookmarks = mem_zalloc(BOOKMARKS_MAX * sizeof *n->router.bookmarks);
+    struct bookmark *all = n->router.bookmarks, *oldest = all, *own = NULL;
+    uint32_t own_count = 0;
+    for (struct bookmark *b = all; b < all + BOOKMARKS_MAX; b++) {
+        if (b->made_at < oldest->made_at) oldest = b;
+        if (!b->id || b->user_id != p->caller.user_id) continue;
+        own_count++;
+        if (!own || b->made_at < own->made_at) own = b;
+    }
+    struct bookmark *b = own_count >= BOOKMARKS_PER_USER_MAX ? own : oldest;
+    uint64_t id =
+        (1ull << SCAN_CURSOR_BITS) + 2 * prng_below(&n->random, 1ull << (SCAN_CURSOR_BITS - 1));
+    buf_deinit(&b->position);
+    *b = (struct bookmark){id, p->fanout.cursor, n->now, p->caller.user_id, buf_copy(position)};
+    return id;
+}
+
+static const struct bookmark *bookmark_find(const struct node *n, struct bytes cursor)
+{
+    int64_t id;
+    if (!n->router.bookmarks || !bytes_to_i64(cursor, &id) || !id) return NULL;
+    for (int i = 0; i < BOOKMARKS_MAX; i++)
+        if (n->router.bookmarks[i].id == (uint64_t)id) return &n->router.bookmarks[i];
+    return NULL;
+}
+
+/* Returns the number of arguments that `FROM position` may add to a request. */
+static uint32_t from_count(const struct node *n)
+{
+    return node_cluster_version(n) >= CLUSTER_VERSION_SCAN_FROM ? 2 : 0;
+}
 
 /* Sends SCAN to the cursor's group with the remaining count. The appended COUNT overrides the
  * client's. */
-static void scan_send(struct request *p, uint16_t slot)
+static void scan_send(struct request *p, uint16_t slot, struct bytes position)
 {
     uint32_t count = p->args.count + 2;
-    struct bytes *v = mem_alloc(count * sizeof *v);
+    struct bytes *v = mem_alloc((count + 2) * sizeof *v);
     char cursor[24], left[24];
     (void)snprintf(cursor, sizeof cursor, "%llu", (unsigned long long)p->fanout.cursor);
-    (void)snprintf(left, sizeof left, "%llu", (unsigned long long)p->fanout.items);
+    (void)snprintf(left, sizeof left, "%llu",
+                   (unsigned long long)(p->fanout.items ? p->fanout.items : 1));
     memcpy(v, p->args.v, p->args.count * sizeof *v);
     v[1] = bytes_str(cursor);
     v[count - 2] = BYTES("COUNT");
     v[count - 1] = bytes_str(left);
+    v[count] = BYTES("FROM");
+    v[count + 1] = position;
+    count += from_count(p->node);
 
     struct request *r = child_new(p, &(struct cmd_args){v, count}, p->node->slot_group[slot]);
     r->keyed = true;
@@ -112,16 +175,17 @@ static void scan_send(struct request *p, uint16_t slot)
     mem_free(v);
 }
 
-static void scan_next(struct request *p)
+static void scan_next(struct request *p, struct bytes position)
 {
     const struct node *n = p->node;
     uint16_t slot = (uint16_t)(p->fanout.cursor >> SCAN_HASH_BITS);
     while (slot < SLOT_COUNT && belongs_to_other_master(p, n->slot_group[slot])) {
         slot = slot_range_at(n, slot, SLOT_COUNT).hi;
         p->fanout.cursor = scan_slot_cursor(slot);
+        position = (struct bytes){0};
     }
     if (slot < SLOT_COUNT) {
-        scan_send(p, slot);
+        scan_send(p, slot, position);
     } else {
         p->fanout.cursor = 0;
         parent_finish(p);
@@ -132,13 +196,15 @@ static void scan_begin(struct request *p)
 {
     struct scan_options options;
     struct reply out = request_reply(p);
-    if (!scan_cursor_parse(p->args.v[1], &p->fanout.cursor, &out) ||
+    const struct bookmark *b = bookmark_find(p->node, p->args.v[1]);
+    if (b) p->fanout.cursor = b->cursor;
+    if ((!b && !scan_cursor_parse(p->args.v[1], &p->fanout.cursor, &out)) ||
         !scan_options_parse(&options, &p->args, 2, OBJECT_NONE, &out)) {
         request_done(p);
         return;
     }
     p->fanout.items = options.count;
-    scan_next(p);
+    scan_next(p, b ? buf_bytes(&b->position) : (struct bytes){0});
 }
 
 /* Returns false with an error as the final reply if the page cannot grow to `size` bytes. Enlarging
@@ -158,23 +224,52 @@ static bool scan_has_room(struct request *p, size_t size)
     return false;
 }
 
-/* Adds the result of one step (redis/command/scan.c). */
+struct scan_step { /* the reply of one group (redis/command/scan.c) */
+    struct parsed_reply cursor, examined, keys;
+    struct bytes position; /* empty if the cursor is enough */
+};
+
+static bool step_parse(struct parsed_reply got, struct scan_step *s)
+{
+    *s = (struct scan_step){0};
+    if (!reply_parse_next(&got, &s->cursor) || !reply_parse_next(&got, &s->examined) ||
+        !reply_parse_next(&got, &s->keys))
+        return false;
+    if (s->keys.type != REPLY_TYPE_STRING) return true;
+    s->position = s->keys.bytes;
+    return reply_parse_next(&got, &s->keys);
+}
+
 static void scan_add(struct request *p, struct parsed_reply got)
 {
-    struct parsed_reply cursor, examined, keys;
-    if (!reply_parse_next(&got, &cursor) || !reply_parse_next(&got, &examined) ||
-        !reply_parse_next(&got, &keys)) {
+    struct scan_step s;
+    if (!step_parse(got, &s)) {
         p->fanout.items = 0;
         return;
     }
-    if (!scan_has_room(p, p->reply.size + keys.bytes.size)) return;
-    p->fanout.cursor = (uint64_t)cursor.number;
-    p->fanout.items -= u64_min((uint64_t)examined.number, p->fanout.items);
-    p->fanout.sum += keys.number;
-    buf_append_bytes(&p->reply, keys.bytes);
+    if (!scan_has_room(p, p->reply.size + s.keys.bytes.size)) return;
+    p->fanout.cursor = (uint64_t)s.cursor.number;
+    p->fanout.items -= u64_min((uint64_t)s.examined.number, p->fanout.items);
+    p->fanout.sum += s.keys.number;
+    buf_append_bytes(&p->reply, s.keys.bytes);
 }
 
-/* ---- DELMATCH ---- */
+/* `from` is the cursor at which the step began. */
+static void scan_continue(struct request *p, uint64_t from, struct parsed_reply got)
+{
+    struct scan_step s;
+    struct bytes position = step_parse(got, &s) ? s.position : (struct bytes){0};
+    size_t page_max = replica_reply_max(p->node, p->command) / BOOKMARK_PAGE_DIVISOR;
+    if (position.size && p->fanout.cursor == from && p->reply.size >= page_max)
+        p->fanout.cursor = bookmark_add(p, position);
+    else if (position.size || (p->fanout.items && p->fanout.cursor))
+        return scan_next(p, position);
+    parent_finish(p);
+}
+
+/* ---- DELMATCH ----
+ *
+ * The parent's reply holds the position at which the next SCAN begins. */
 
 static void delete_send(struct request *p, const char *name, struct bytes *v, uint32_t count,
                         uint16_t slot)
@@ -195,8 +290,11 @@ static void delete_scan(struct request *p)
                         BYTES("MATCH"),
                         p->args.v[1],
                         BYTES("COUNT"),
-                        BYTES("500")};
-    delete_send(p, "scan", v, 6, (uint16_t)(p->fanout.cursor >> SCAN_HASH_BITS));
+                        BYTES("500"),
+                        BYTES("FROM"),
+                        buf_bytes(&p->reply)};
+    delete_send(p, "scan", v, 6 + from_count(p->node),
+                (uint16_t)(p->fanout.cursor >> SCAN_HASH_BITS));
 }
 
 /* The groups' replies raise this node's commit clock to every write that was acknowledged. */
@@ -251,16 +349,18 @@ static void delete_record(struct request *p)
 /* Handles the reply to a SCAN, or to the UNLINK of its keys. */
 static void delete_add(struct request *p, struct parsed_reply got)
 {
-    struct parsed_reply cursor, examined, keys, key;
+    struct scan_step s;
+    struct parsed_reply key;
     if (p->fanout.surveys) return;
     if (got.type == REPLY_TYPE_INTEGER) {
         p->fanout.sum += got.number;
-    } else if (reply_parse_next(&got, &cursor) && reply_parse_next(&got, &examined) &&
-               reply_parse_next(&got, &keys)) {
-        struct bytes *v = mem_alloc(((size_t)keys.number + 1) * sizeof *v);
+    } else if (step_parse(got, &s)) {
+        struct bytes *v = mem_alloc(((size_t)s.keys.number + 1) * sizeof *v);
         uint32_t count = 1;
-        p->fanout.cursor = (uint64_t)cursor.number;
-        while (reply_parse_next(&keys, &key)) v[count++] = key.bytes;
+        p->fanout.cursor = (uint64_t)s.cursor.number;
+        buf_clear(&p->reply);
+        buf_append_bytes(&p->reply, s.position);
+        while (reply_parse_next(&s.keys, &key)) v[count++] = key.bytes;
         if (count > 1 && !p->fanout.recorded) delete_record(p);
         if (count > 1) delete_send(p, "unlink", v, count, node_slot(p->node, v[1]));
         mem_free(v);
@@ -381,6 +481,7 @@ void fanout_child_done(struct request *parent, struct request *child)
     if (parent->client) parent->client->replies.advanced_at = parent->node->now;
     parent->failure.partly_done |= may_have_deleted(child);
     if (parent->fanout.children == 1 && !child->failure.why) request_note_turn(parent);
+    uint64_t from = parent->fanout.cursor;
     parent_add(parent, child);
     if (--parent->fanout.children) return;
     if (parent->abandoned)
@@ -389,11 +490,10 @@ void fanout_child_done(struct request *parent, struct request *child)
         fanout_next_group(parent);
     else if (parent->fanout.overlaps && !parent->fanout.failed)
         fanout_all_slots(parent);
-    else if (parent->command->fanout == CMD_FANOUT_CURSOR && !parent->fanout.failed &&
-             parent->fanout.items && parent->fanout.cursor)
-        scan_next(parent);
+    else if (parent->command->fanout == CMD_FANOUT_CURSOR && !parent->fanout.failed)
+        scan_continue(parent, from, request_result(child));
     else if (parent->fanout.deletes && !parent->fanout.failed &&
-             (parent->fanout.cursor || parent->fanout.surveys))
+             (parent->fanout.cursor || parent->reply.size || parent->fanout.surveys))
         delete_continue(parent);
     else
         parent_finish(parent);

@@ -1579,6 +1579,7 @@ void request_free_all(struct node *n)
             mem_free(r->callback.ctx);
         request_free(r);
     }
+    fanout_free(n);
     map_deinit(&n->router.by_id);
     map_deinit(&n->router.order_heads);
     map_deinit(&n->router.order_fences);

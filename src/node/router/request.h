@@ -396,6 +396,7 @@ void fanout_adjust(struct request *child);
 /* Returns true if a command that covers all hash slots, such as DBSIZE, must be sent to this group,
  * because the group currently serves slots. */
 bool fanout_includes(const struct group *g);
+void fanout_free(struct node *n); /* call after all requests have been freed */
 void fanout_child_done(struct request *parent, struct request *child);
 /* For a command that works in steps: if its reply is an error although failure.partly_done is set,
  * replaces the reply by an UNKNOWN error (guarantee G5). That error consists of `state`, which

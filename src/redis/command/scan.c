@@ -16,6 +16,7 @@
 #define GAP_SLOTS_MAX 16
 #define RUN_SLOTS_MAX 1024         /* bounds the search for the end of a range */
 #define STEP_BYTES    (256u << 10) /* of the keys in one group's part of a SCAN page */
+#define POSITION_AT   3            /* in the key of a meta row, after the slot and the kind */
 #define CURSOR_END    ((uint64_t)SLOT_COUNT << SCAN_HASH_BITS)
 
 _Static_assert(CURSOR_END == (uint64_t)1 << SCAN_CURSOR_BITS,
@@ -99,7 +100,7 @@ void scan_reply_key(struct reply *out, const struct scan_options *s, const struc
 
 void scan_reply(struct reply *out, uint64_t cursor, size_t count, struct buf *items)
 {
-    ASSERT(cursor >> SCAN_CURSOR_BITS == 0);
+    ASSERT(cursor >> SCAN_CURSOR_BITS <= 1); /* 1 for a bookmark (node/router/fanout.c) */
     reply_array(out, 2);
     reply_bulk_i64(out, (int64_t)cursor);
     reply_array(out, count);
@@ -115,6 +116,8 @@ struct walk {
     /* the cursor to seek to, after reaching a row that is not a key's meta record */
     uint64_t jump;
     bool stopped;
+    /* The position (scan.h) of the current key, and the one at which the first range begins. */
+    struct bytes position, first_position;
 };
 
 /* Returns true if a transaction has read this expired key while it was still live. That transaction
@@ -153,6 +156,7 @@ static bool walk_record(void *ctx, struct bytes key, struct bytes value)
     if (o.expire_ms >= 0 && o.expire_ms < view_expiry_ms(w->view) && !is_read_locked(w->view, &o))
         o.type = OBJECT_NONE;
     uint64_t cursor = scan_slot_cursor(slot) | (be64_get(key.data + 1) & HASH48_MASK) >> HASH_REST;
+    w->position = keys_suffix(key, POSITION_AT);
     w->stopped = !w->each(w->ctx, cursor, &o);
     return !w->stopped;
 }
@@ -182,6 +186,10 @@ static enum view_result walk_range(struct walk *w, uint64_t from, uint16_t slot_
     struct view *v = w->view;
     SCOPED_BUF lo = {0}, hi = {0};
     keys_meta_from(&lo, (uint16_t)(from >> SCAN_HASH_BITS), v->db, (from & HASH_MASK) << HASH_REST);
+    if (w->first_position.size) {
+        buf_truncate(&lo, POSITION_AT);
+        buf_append_bytes(&lo, w->first_position);
+    }
     keys_slot(&hi, slot_end);
     w->jump = scan_slot_cursor(slot_end);
     return v->cleared_dbs >> v->db & 1
@@ -189,24 +197,32 @@ static enum view_result walk_range(struct walk *w, uint64_t from, uint16_t slot_
                : view_range(v, buf_bytes(&lo), buf_bytes(&hi), false, walk_record, w);
 }
 
-bool scan_slots_within(struct view *v, uint64_t from, uint16_t slot_end, scan_each *each, void *ctx,
-                       uint64_t work_ns, uint64_t *rest)
+static bool walk_slots(struct walk *w, uint64_t from, uint16_t slot_end, uint64_t work_ns,
+                       uint64_t *rest)
 {
-    struct walk w = {.view = v, .each = each, .ctx = ctx};
+    struct view *v = w->view;
+    uint64_t first = from;
     uint16_t run_end = 0;
     ASSERT(slot_end <= SLOT_COUNT);
     while (from < scan_slot_cursor(slot_end)) {
         if (from >= scan_slot_cursor(run_end)) run_end = next_run(v, &from, slot_end);
         if (from >= scan_slot_cursor(slot_end)) break;
-        if (walk_range(&w, from, run_end) == VIEW_MISS || w.stopped) break;
-        ASSERT(w.jump > from);
-        from = w.jump;
+        if (from != first) w->first_position = (struct bytes){0};
+        if (walk_range(w, from, run_end) == VIEW_MISS || w->stopped) break;
+        ASSERT(w->jump > from);
+        from = w->jump;
         if (from >= scan_slot_cursor(slot_end) || !view_work(v, SEEK_NS)) break;
         if (v->work <= work_ns) continue;
         *rest = from;
         break;
     }
     return !v->missed;
+}
+
+bool scan_slots_within(struct view *v, uint64_t from, uint16_t slot_end, scan_each *each, void *ctx,
+                       uint64_t work_ns, uint64_t *rest)
+{
+    return walk_slots(&(struct walk){v, each, ctx}, from, slot_end, work_ns, rest);
 }
 
 bool scan_slots(struct view *v, uint64_t from, uint16_t slot_end, scan_each *each, void *ctx)
@@ -272,16 +288,21 @@ struct scan {
     size_t count;
     uint64_t visited, cursor; /* the cursor is that of the last key visited */
     uint64_t next;            /* cursor of the first key not visited */
+    struct walk walk;
+    bool may_divide;     /* the request has the option FROM */
+    struct buf position; /* of the first key not visited, if the last one has its cursor too */
 };
 
-/* Keys with the same cursor are always returned by the same call, because a cursor cannot point
- * between them. */
+/* A cursor cannot point between keys that have the same one, so COUNT does not separate them. */
 static bool scan_one(void *ctx, uint64_t cursor, const struct object *o)
 {
     struct scan *s = ctx;
     bool is_full = s->items.out->size >= STEP_BYTES || view_should_yield(s->view);
     bool enough = s->visited >= s->options->count || (s->visited && is_full);
-    if (enough && cursor != s->cursor) {
+    bool divides =
+        s->may_divide && cursor == s->cursor && (is_full || s->visited >= SCAN_STEP_KEYS_MAX);
+    if (enough && (cursor != s->cursor || divides)) {
+        if (divides) buf_append_bytes(&s->position, s->walk.position);
         s->next = cursor;
         return false;
     }
@@ -298,28 +319,36 @@ static bool scan_one(void *ctx, uint64_t cursor, const struct object *o)
 /* SCAN cursor [MATCH pattern] [COUNT n] [TYPE type]: computes this group's part of a page. The
  * client's node assembles the page from consecutive groups (node/router/fanout.c). Visits up to
  * COUNT keys, whether they match or not, and more only if their hashes are equal. The reply holds
- * the next cursor, the number of keys visited, and the matching keys. */
+ * the next cursor, the number of keys visited, and the matching keys. With FROM (scan.h), a
+ * position may precede the keys. */
 void scan_cmd_scan(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct scan_options options;
     SCOPED_BUF items = {0};
     uint64_t cursor;
+    bool has_from = a->count > 3 && bytes_equal(a->v[a->count - 2], BYTES("FROM"));
+    struct cmd_args others = {a->v, a->count - (has_from ? 2 : 0)};
 
     if (!scan_cursor_parse(a->v[1], &cursor, out) ||
-        !scan_options_parse(&options, a, 2, OBJECT_NONE, out) ||
+        !scan_options_parse(&options, &others, 2, OBJECT_NONE, out) ||
         !slot_is_here(v, cursor >> SCAN_HASH_BITS, out))
         return;
 
     options.count = u64_min(options.count, SCAN_STEP_KEYS_MAX);
     struct scan s = {v, &options, reply_part(out, &items), .next = scan_slot_cursor(v->slot_hi)};
-    if (scan_slots(v, cursor, v->slot_hi, scan_one, &s)) {
-        ASSERT(s.next > cursor);
-        reply_array(out, 3);
+    s.walk = (struct walk){v, scan_one, &s};
+    s.may_divide = has_from;
+    if (has_from) s.walk.first_position = a->v[a->count - 1];
+    if (walk_slots(&s.walk, cursor, v->slot_hi, UINT64_MAX, &cursor)) {
+        ASSERT(s.next > cursor || s.position.size);
+        reply_array(out, s.position.size ? 4 : 3);
         reply_i64(out, s.next == CURSOR_END ? 0 : (int64_t)s.next);
         reply_i64(out, (int64_t)s.visited);
+        if (s.position.size) reply_bulk(out, buf_bytes(&s.position));
         reply_array(out, s.count);
         reply_append_part(out, &items);
     }
+    buf_deinit(&s.position);
 }
 
 /* ---- KEYS and the slot commands ---- */

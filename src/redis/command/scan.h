@@ -5,15 +5,20 @@
  * changes and is the same on every replica. A cursor is a position in that order: slot << 39 |
  * upper 39 bits of the hash. The server therefore keeps no state for a scan. Cursors are below
  * 2^53, for clients that store numbers as doubles (node-redis 4). Cursor 0 is the first position,
- * so it is never needed as a continuation and can also mean that the scan is complete. */
+ * so it is never needed as a continuation and can also mean that the scan is complete.
+ *
+ * The hash is public, so a client can craft any number of keys with one cursor. A key's *position*,
+ * which is its 48 bits of hash and its name, tells them apart. A node ends its request to a group
+ * with `FROM position`, which is empty at the start of a cursor, to let the group stop at one. */
 #ifndef SYNOD_REDIS_COMMAND_SCAN_H
 #define SYNOD_REDIS_COMMAND_SCAN_H
 
 #include "redis/encoding/object.h"
 #include "ring/slot.h"
 
-#define SCAN_HASH_BITS   39
-#define SCAN_CURSOR_BITS 53
+#define SCAN_HASH_BITS            39
+#define SCAN_CURSOR_BITS          53
+#define CLUSTER_VERSION_SCAN_FROM 27
 
 /* The most keys that a group visits for one request. The client's node serves a larger COUNT in
  * several steps (node/router/fanout.c). */
