@@ -89,6 +89,7 @@ static void random_bytes(struct model *t, struct buf *out)
 {
     size_t size = prng_below(&t->random, 30);
     if (prng_chance(&t->random, 10000)) size = prng_below(&t->random, 3 * COUNTED_MAP_LEAF_BYTES);
+    if (prng_chance(&t->random, 3000)) size = COUNTED_MAP_WIDE_BYTES + 1;
     if (t->prefix) buf_printf(out, "%0150d", 7);
     for (size_t i = 0; i < size; i++) buf_u8(out, (uint8_t)prng_below(&t->random, 4));
 }

@@ -196,3 +196,18 @@ TEST(a_description_that_functions_share_is_not_copied_without_limit)
     world_deinit(&w);
     script_engine_free(engine);
 }
+
+TEST(an_element_is_added_beside_a_large_one_without_copying_that)
+{
+    static const char *const cases[][2] = {{"hset k m", "hset k a v"},
+                                           {"hset k m", "hset k z v"},
+                                           {"rpush k", "lpush k v"},
+                                           {"rpush k", "rpush k v"}};
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        WORLD(w);
+        with_long_word(&w, cases[i][0], 2 * LIMIT, 0);
+        w.limits = limits;
+        assert_string_equal(repeat(&w, cases[i][1], "", 0, "", LIMIT), i < 2 ? "1" : "2");
+        world_deinit(&w);
+    }
+}

@@ -802,10 +802,10 @@ static void split_run(struct counted_map *e, struct counted_map_cursor *p, unsig
     split_run(e, p, l, end);
 }
 
-static void split_overfull(struct counted_map *e, struct counted_map_cursor *p,
+static void split_overfull(struct counted_map *e, struct counted_map_cursor *p, unsigned from,
                            enum insert_side end)
 {
-    for (unsigned l = e->depth; is_full(e, p, l); l--) {
+    for (unsigned l = from; is_full(e, p, l); l--) {
         if (l == 0) {
             grow_root(e, p);
             l = 1;
@@ -814,18 +814,44 @@ static void split_overfull(struct counted_map *e, struct counted_map_cursor *p,
     }
 }
 
+/* Gives the entry a new leaf beside the cursor's, which has only one entry. A split would have the
+ * same result, but it would copy that entry twice and write it again. */
+static void insert_beside(struct counted_map *e, struct counted_map_cursor *p, struct bytes key,
+                          struct bytes value)
+{
+    unsigned l = e->depth - 1u;
+    bool is_before = p->level[e->depth].at == 0;
+    struct bytes other = entry_read(p->level[e->depth].run, 0).key;
+    struct entry above = entry_read(p->level[l].run, p->level[l].at);
+    struct child_ref old = child_ref_read(above.value), new = {.count = 1};
+    struct buf *run = run_new(e, (struct bytes){0}, &new.id);
+    SCOPED_BUF entries = {0};
+    buf_blob(run, key);
+    buf_blob(run, value);
+    child_ref_put(&entries, above.key, is_before ? new : old);
+    child_ref_put(&entries, is_before ? separator_key(key, other) : separator_key(other, key),
+                  is_before ? old : new);
+    splice(e, p, l, above.end - p->level[l].at, buf_bytes(&entries));
+}
+
 static void insert(struct counted_map *e, struct counted_map_cursor *p, struct bytes key,
                    struct bytes value)
 {
     size_t size = blob_size(key) + blob_size(value);
-    uint8_t *here = resize_range(e, p, e->depth, p->level[e->depth].at, 0, size);
-    blob_write(blob_write(here, key), value);
-    for (unsigned l = 0; l < e->depth; l++) recount(e, p, l, 1);
+    struct bytes leaf = p->level[e->depth].run;
+    bool is_beside = e->depth && leaf.size > COUNTED_MAP_WIDE_BYTES && entries_in(leaf, 2) == 1;
+    unsigned changed = e->depth - (is_beside ? 1u : 0u);
+    if (is_beside)
+        insert_beside(e, p, key, value);
+    else
+        blob_write(blob_write(resize_range(e, p, changed, p->level[changed].at, 0, size), key),
+                   value);
+    for (unsigned l = 0; l < changed; l++) recount(e, p, l, 1);
     enum insert_side end = p->rank == e->count ? BACK : p->rank == 0 ? FRONT : MIDDLE;
     e->count++;
     e->rows->entries++;
     e->rows->entry_bytes += (int64_t)size;
-    split_overfull(e, p, end);
+    split_overfull(e, p, changed, end);
 }
 
 static bool may_insert(struct counted_map *e, struct bytes key, struct bytes value, uint64_t ns)
@@ -978,7 +1004,7 @@ bool counted_map_replace(struct counted_map *e, struct counted_map_cursor *p, st
     at += blob_size(x.key);
     e->rows->entry_bytes += (int64_t)blob_size(value) - (int64_t)blob_size(x.value);
     blob_write(resize_range(e, p, e->depth, at, x.end - at, blob_size(value)), value);
-    split_overfull(e, p, MIDDLE);
+    split_overfull(e, p, e->depth, MIDDLE);
     return collapse_root(e); /* a single leaf may now fit in the root */
 }
 
