@@ -499,6 +499,7 @@ struct value_cache *value_cache_new(size_t bytes_max)
     page_add(c);
     c->buckets = 1;
     c->bytes_max = bytes_max;
+    fetch_note_cache_limit(cache_fetch_state(c), bytes_max);
     return c;
 }
 
@@ -523,6 +524,7 @@ void value_cache_free(struct value_cache *c)
 void value_cache_set_limit(struct value_cache *c, size_t bytes_max)
 {
     c->bytes_max = bytes_max;
+    fetch_note_cache_limit(cache_fetch_state(c), bytes_max);
 }
 
 void value_cache_warm_at_flush(struct value_cache *c, size_t step_rows)

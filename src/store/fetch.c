@@ -14,8 +14,9 @@
 #define HINTS_DIVISOR    32
 #define VALUES_DIVISOR   4
 /* About 3,000 keys. This bounds the time for which hints can delay other reads. */
-#define HINTS_BYTES_MAX  (512u << 10)
-#define VALUES_BYTES_MAX (64u << 20)
+#define HINTS_BYTES_MAX   (512u << 10)
+#define VALUES_BYTES_MAX  (64u << 20)
+#define LARGE_VALUE_BYTES (256u << 10)
 
 struct row {
     struct buf key, value;
@@ -57,6 +58,27 @@ static size_t cache_share(const struct value_cache *c, size_t divisor, size_t by
     return bytes < bytes_max ? bytes : bytes_max;
 }
 
+void fetch_note_cache_limit(struct fetch_state *s, size_t cache_bytes)
+{
+    atomic_store(&s->large_bytes_max, cache_bytes / VALUES_DIVISOR);
+}
+
+/* The first value is always kept, so that reads make progress. */
+bool fetch_hold_value(struct fetch_state *s, struct buf *value)
+{
+    if (value->size <= LARGE_VALUE_BYTES) return true;
+    if (atomic_fetch_add(&s->large_bytes, value->size) <= atomic_load(&s->large_bytes_max))
+        return true;
+    fetch_release_value(s, value);
+    return false;
+}
+
+void fetch_release_value(struct fetch_state *s, struct buf *value)
+{
+    if (value->size > LARGE_VALUE_BYTES) atomic_fetch_sub(&s->large_bytes, value->size);
+    buf_deinit(value);
+}
+
 struct fetch_batch *fetch_batch_new(struct io *io, struct engine *engine, struct value_cache *cache,
                                     void (*done)(void *ctx), void *ctx)
 {
@@ -78,7 +100,7 @@ static void job_free(struct job *j)
     struct fetch_batch *b = j->batch;
     for (uint32_t i = 0; i < j->count; i++) {
         buf_deinit(&j->row[i].key);
-        buf_deinit(&j->row[i].value);
+        fetch_release_value(b->state, &j->row[i].value);
     }
     b->value_bytes += j->value_bytes;
     b->job_count--;
@@ -126,7 +148,7 @@ bool fetch_batch_add(struct fetch_batch *b, struct bytes key, bool hint)
 }
 
 /* Runs on a pool thread. Sizes are unknown before the read, so each thread may exceed the limit on
- * values by one row. */
+ * values by one row, unless that is large. */
 static void job_run(void *ctx)
 {
     struct job *j = ctx;
@@ -136,6 +158,7 @@ static void job_run(void *ctx)
         if (!r->reservation && r->hint) continue;
         r->result = engine_get(b->engine, buf_bytes(&r->key), true, &r->value);
         if (!r->reservation) buf_deinit(&r->value);
+        if (!fetch_hold_value(b->state, &r->value)) r->reservation = 0;
         j->value_bytes += r->value.size;
         atomic_fetch_add(&b->state->value_bytes, r->value.size);
     }

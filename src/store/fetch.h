@@ -22,10 +22,19 @@ struct fetch_state {
     uint32_t jobs;             /* submitted to the read pool and not finished */
     size_t reserved_bytes;     /* the placeholders of unfinished batches */
     atomic_size_t value_bytes; /* the values that those batches have loaded; any thread */
-    uint8_t misses;            /* one bit for each of the latest cache-only lookups; 1: a miss */
-    uint8_t skipped;           /* counts the lookups that could have been skipped */
-    uint32_t paged_reads;      /* in this iteration of the event loop */
+    /* The large values that threads have read and the event loop has not taken, and their limit. */
+    atomic_size_t large_bytes, large_bytes_max;
+    uint8_t misses;       /* one bit for each of the latest cache-only lookups; 1: a miss */
+    uint8_t skipped;      /* counts the lookups that could have been skipped */
+    uint32_t paged_reads; /* in this iteration of the event loop */
 };
+
+/* Call it on a pool thread for a value that will wait for the event loop, which may be far behind.
+ * Frees a large value and returns false if too many are waiting; its command then misses again. */
+bool fetch_hold_value(struct fetch_state *s, struct buf *value);
+/* Frees a value after fetch_hold_value, whatever that has returned. */
+void fetch_release_value(struct fetch_state *s, struct buf *value);
+void fetch_note_cache_limit(struct fetch_state *s, size_t cache_bytes);
 
 struct fetch_batch;
 

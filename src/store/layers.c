@@ -553,6 +553,10 @@ static void fetch_run(void *ctx)
     struct bytes lo = buf_bytes(&f->lo), hi = buf_bytes(&f->hi), key, value;
     if (hi.size == 0) {
         f->result = engine_get(f->engine, lo, true, &f->value);
+        if (!f->reservation)
+            buf_deinit(&f->value);
+        else if (!fetch_hold_value(cache_fetch_state(f->cache), &f->value))
+            f->reservation = 0;
         return;
     }
     struct engine_iter *it;
@@ -581,7 +585,7 @@ static void fetch_done(void *ctx)
     if (f->reservation && f->result != ENGINE_E_IO)
         cache_fill_reserved(f->cache, f->reservation, buf_bytes(&f->lo), buf_bytes(&f->value),
                             f->result == ENGINE_ABSENT);
-    buf_deinit(&f->value);
+    if (f->reservation) fetch_release_value(cache_fetch_state(f->cache), &f->value);
     f->reading = false;
     fetch_finish_if_complete(f);
 }

@@ -88,6 +88,41 @@ TEST(hints_are_limited_in_number_and_bytes_until_their_fetch_ends)
     }
 }
 
+/* All reads end before the event loop takes the first value. A second round finds the room again.
+ */
+TEST(few_large_values_wait_for_an_event_loop_that_is_behind)
+{
+    enum { KEYS = 10, VALUE_BYTES = 300 << 10 };
+    struct world w;
+    struct layers_fetch f[KEYS];
+    char name[16];
+    SCOPED_BUF value = {0};
+    buf_printf(&value, "%0*d", VALUE_BYTES, 0);
+    world_init(&w, false, ALWAYS, 1);
+    for (unsigned i = 0; i < 2 * KEYS; i++)
+        layers_put(w.layers, 1, bytes_str(name_of(i, name)), buf_bytes(&value));
+    world_flush(&w, 1, "r");
+    world_crash(&w);
+    value_cache_set_limit(w.cache, 4u << 20);
+    for (unsigned first = 0; first < 2 * KEYS; first += KEYS) {
+        size_t waiting = 0;
+        int done = 0;
+        for (unsigned i = 0; i < KEYS; i++) {
+            f[i] = (struct layers_fetch){.done = count_done, .ctx = &done};
+            buf_append_bytes(&f[i].lo, bytes_str(name_of(first + i, name)));
+            layers_fetch(w.layers, &f[i]);
+        }
+        pool_run(&w.pool);
+        for (unsigned i = 0; i < KEYS; i++) waiting += f[i].value.size;
+        assert_int_equal(waiting, 4 * VALUE_BYTES);
+        pool_finish(&w.pool);
+        assert_int_equal(done, KEYS);
+        assert_false(is_cached(&w, name_of(first + KEYS - 1, name)));
+        for (unsigned i = 0; i < KEYS; i++) layers_fetch_deinit(&f[i]);
+    }
+    world_deinit(&w);
+}
+
 /* The writes leave the memtable between the reads and their callbacks. */
 TEST(a_write_or_a_wipe_before_or_during_a_fetch_is_not_undone)
 {
