@@ -207,6 +207,7 @@ static const struct replica_hooks replica_hooks = {.map_row = ring_row_stored,
                                                    .on_timer = group_on_timer};
 static const struct router_hooks router_hooks = {.intercept_reply = frontend_on_reply,
                                                  .measure_client = user_memory_measure,
+                                                 .is_overdrawn = user_memory_is_overdrawn,
                                                  .on_free = blocked_free,
                                                  .cross_group = txn_from_request,
                                                  .long_script = txn_from_leader,

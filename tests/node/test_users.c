@@ -703,6 +703,46 @@ TEST(no_command_waits_for_memory_that_its_user_retains)
     cluster_deinit(&c);
 }
 
+/* This is 5/8 of the budget. */
+static uint64_t short_of_memory(void *ctx, uint64_t target_bytes)
+{
+    (void)ctx, (void)target_bytes;
+    return 80u << 20;
+}
+
+TEST(replies_that_escape_the_throttle_stop_far_above_maxbytes_if_memory_is_short, CI)
+{
+    static const char *const cases[][2] = {
+        {"HELLO 3\r\nSUBSCRIBE news", "GET big"},
+        {"PING", "GETEX big"},
+        {"PING", "EVAL_RO \"return redis.call('get', 'big')\" 0"},
+        {"PING", "SCAN 0 COUNT 100"},
+        {"PING", "KEYS *"}};
+    for (size_t kind = 0; kind < sizeof cases / sizeof *cases; kind++) {
+        struct cluster c;
+        struct client *pool[POOL], *admin = with_pool(&c, pool);
+        struct node *n = c.member[0].node;
+        lead_at(&c, admin, 0);
+        for (int i = 0; i < 20; i++)
+            client_sendf(admin, "SET %050000d 1", i), client_expect(admin, OK);
+        for (int i = 0; i < POOL; i++) client_sendf(pool[i], "%s", cases[kind][0]);
+        client_check(admin, "BEGIN\r\nPERSIST big", OK ":0\r\n");
+        cluster_run(&c, 100);
+        n->config.callbacks.resident_bytes = short_of_memory;
+        uint64_t before = n->stats.net_out;
+        for (int i = 0; i < POOL; i++) {
+            client_pause_reads(pool[i], true);
+            client_sendf(pool[i], "%s", cases[kind][1]);
+        }
+        cluster_run(&c, 20);
+        client_check(admin, "ROLLBACK", OK);
+        cluster_run(&c, 500);
+        assert_in_range(n->stats.net_out - before, VALUE_BYTES, POOL * VALUE_BYTES * 3 / 4);
+        client_check(admin, "SET other 1", OK);
+        cluster_deinit(&c);
+    }
+}
+
 /* The owner's read waits until the writers count as stalled, and its COMMIT does not wait. */
 TEST(a_transaction_ends_although_its_users_writes_wait_for_its_lock)
 {

@@ -12,6 +12,7 @@
 /* These are fractions of the node's memory budget. */
 #define ALLOWANCE_DIVISOR     8
 #define HEADROOM_DIVISOR      16   /* with less memory left, the node is about to reject commands */
+#define OVERDRAFT_DIVISOR     16   /* see user_memory_is_overdrawn */
 #define LARGE_REQUEST_DIVISOR 2048 /* a request above this size may have to wait for its turn */
 
 /* a leader's entry for a blocked command, per argument */
@@ -22,6 +23,7 @@ struct usage {
     uint64_t retained_bytes; /* the part of the total that waiting does not free */
     uint64_t queued_bytes;   /* the part that consists of requests that wait for their first turn */
     uint64_t throttling_bytes; /* the part that consists of replies and writes in flight */
+    uint64_t reply_bytes;      /* all replies and their rows, until the connection has been freed */
 };
 
 /* A user that has at least one account. It outlives changes of the ACL, unlike struct user. */
@@ -121,6 +123,7 @@ static void account_set(struct account *a, struct usage used)
     sum->retained_bytes += used.retained_bytes - a->used.retained_bytes;
     sum->queued_bytes += used.queued_bytes - a->used.queued_bytes;
     sum->throttling_bytes += used.throttling_bytes - a->used.throttling_bytes;
+    sum->reply_bytes += used.reply_bytes - a->used.reply_bytes;
     a->used = used;
 }
 
@@ -172,7 +175,13 @@ static struct usage usage_of(const struct client *c, size_t output_bytes)
         retained += in_flight + r->charge.args_bytes + (size_t)r->args.count * BLOCKED_ARG_BYTES;
         return (struct usage){.total_bytes = retained, .retained_bytes = retained};
     }
+    size_t replies =
+        output_bytes + c->replies.buf.size - c->replies.buf_at + c->requests.reserved_bytes;
+    r = client_first_request(c);
+    if (r && next_reply_bytes(c) > r->charge.reply_bytes)
+        replies += next_reply_bytes(c) - r->charge.reply_bytes;
     return (struct usage){.total_bytes = retained + in_flight,
+                          .reply_bytes = replies,
                           .retained_bytes = retained,
                           .throttling_bytes = throttling_bytes(c)};
 }
@@ -226,7 +235,7 @@ static void account_measure(struct account *a)
     } else if (a->is_receiving && !has_had_turn(a)) {
         used.queued_bytes = c->conn->input_memory;
     }
-    account_set(a, c->close_reason ? (struct usage){0} : used);
+    account_set(a, c->close_reason ? (struct usage){.reply_bytes = used.reply_bytes} : used);
 }
 
 /* A small connection needs no account. */
@@ -248,6 +257,16 @@ void user_memory_measure(struct client *c)
         map_put(&c->node->clients.throttled_users, q->user_id, q);
 }
 
+/* The margin is twice the headroom, so that one more reply leaves room for the other users. */
+bool user_memory_is_overdrawn(const struct client *c, size_t own_bytes)
+{
+    struct node *n = c->node;
+    const struct quota *q = map_get(&n->frontend.user_memory->quota_by_user, c->user->id);
+    uint64_t budget = n->config.budget_bytes;
+    return q && q->used.reply_bytes > own_bytes + q->bytes_max + budget / OVERDRAFT_DIVISOR &&
+           !budget_has(n, 2 * budget / HEADROOM_DIVISOR);
+}
+
 /* ---- waiting ---- */
 
 static bool is_throttled(const struct node *n, const struct quota *q)
@@ -265,7 +284,8 @@ static void enqueue(struct account *a, bool is_receiving)
 
 bool user_memory_admit_command(struct client *c)
 {
-    if (client_is_throttled(c)) return enqueue(account_open(c), false), false;
+    if (client_is_throttled(c) || user_memory_is_overdrawn(c, 0))
+        return enqueue(account_open(c), false), false;
     struct account *a = account_find(c);
     if (!a) return true;
     list_remove(&a->queue_link);
@@ -376,7 +396,7 @@ static void close_largest(struct node *n, struct quota *q, bool is_short)
     n->stats.slow_clients_closed++;
     client_close_async(c, "its user holds too much memory; its clients should read their replies "
                           "and end their requests and transactions, or maxbytes must be raised");
-    account_set(largest, (struct usage){0});
+    account_set(largest, (struct usage){.reply_bytes = largest->used.reply_bytes});
 }
 
 static void close_beyond_allowance(struct node *n)
@@ -399,7 +419,9 @@ static void quota_measure(struct quota *q)
         if (c->user->id == q->user_id) q->bytes_max = c->user->bytes_max;
         bool has_left = !q->bytes_max || (c->user->id != q->user_id && c->authenticated);
         account_measure(a);
-        if (has_left || (is_small(a->used.total_bytes, q->bytes_max) && list_empty(&a->queue_link)))
+        if (has_left ||
+            (is_small(u64_max(a->used.total_bytes, a->used.reply_bytes), q->bytes_max) &&
+             list_empty(&a->queue_link)))
             account_free(a);
     }
 }

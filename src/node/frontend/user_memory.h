@@ -13,6 +13,10 @@
  * largest connections, as with `maxmemory-clients` in Redis. Memory in flight counts towards the
  * allowance only when the node is about to reject commands.
  *
+ * Some replies escape the throttle: those of subscribers, and of commands that have already begun.
+ * If they are far above `maxbytes` while the node is short of memory, the user is *overdrawn*. Its
+ * new commands then wait, and the begun ones fail, before those of other users would.
+ *
  * Connections that hold little are not counted, so `maxclients` bounds them. Subscriptions and
  * cursors have their own limits per user.
  *
@@ -33,6 +37,9 @@ static inline void user_memory_update(struct client *c)
 {
     if (c->user->bytes_max) user_memory_measure(c);
 }
+/* Requires a user with `maxbytes`. The `own_bytes` that the asking request has reserved do not
+ * count, so that a single large one always runs. This is router_hooks.is_overdrawn. */
+bool user_memory_is_overdrawn(const struct client *c, size_t own_bytes);
 /* Call it when the client is freed. */
 void user_memory_forget(struct client *c);
 

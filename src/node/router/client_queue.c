@@ -317,6 +317,19 @@ bool client_is_throttled(const struct client *c)
     return c->user->bytes_max && map_get(&c->node->clients.throttled_users, c->user->id);
 }
 
+void client_charge_reply(struct request *r, size_t bytes)
+{
+    if (!r->client || !r->client->user->bytes_max) return;
+    client_reserve_reply(r, bytes);
+    r->node->hooks.router->measure_client(r->client);
+}
+
+bool client_is_overdrawn(const struct request *r)
+{
+    return r->client && r->client->user->bytes_max &&
+           r->node->hooks.router->is_overdrawn(r->client, r->charge.reply_bytes);
+}
+
 bool client_can_take_reply(const struct client *c, const struct request *r)
 {
     return !client_reply_buffer_full(c) || client_is_next_reply(c, r);

@@ -294,6 +294,14 @@ bool client_is_next_reply(const struct client *c, const struct request *r);
 /* Returns true if the connections of the client's user have more than its `maxbytes` in flight
  * (frontend/user_memory.h). The client's commands and large replies must then wait. */
 bool client_is_throttled(const struct client *c);
+/* Records that a running request holds `bytes` for its reply, if its user has `maxbytes`. */
+void client_charge_reply(struct request *r, size_t bytes);
+/* Returns true if a running request must fail with FAILURE_MEMORY_BUDGET and TEXT_OVERDRAWN,
+ * because of the other replies of its user (frontend/user_memory.h). */
+bool client_is_overdrawn(const struct request *r);
+#define TEXT_OVERDRAWN                                                                             \
+    "this node is short of memory, and the user's pending replies far exceed its maxbytes; "       \
+    "nothing was changed. Read them, and send fewer large commands at once"
 /* Returns true if the client has room for the reply to its waiting request `r`, so that the request
  * may be executed now. Returns false if the reply would only add to a full output buffer. */
 bool client_can_take_reply(const struct client *c, const struct request *r);

@@ -86,6 +86,18 @@ static void fanout_all_slots(struct request *parent)
     if (!parent->fanout.children) parent_finish(parent);
 }
 
+/* Charges a reply that is about to grow to `size` bytes. Returns true if an error has replaced it.
+ */
+static bool fail_if_overdrawn(struct request *p, size_t size)
+{
+    client_charge_reply(p, size);
+    if (size <= IO_OUT_LOW || !client_is_overdrawn(p)) return false;
+    buf_deinit(&p->reply);
+    p->fanout.failed = true;
+    reply_failf(REQUEST_REPLY(p), FAILURE_MEMORY_BUDGET, TEXT_OVERDRAWN);
+    return true;
+}
+
 /* ---- SCAN ----
  *
  * A page takes as many steps as its COUNT needs, in any number of groups, or else it fails. It is
@@ -212,6 +224,7 @@ static void scan_begin(struct request *p)
 static bool scan_has_room(struct request *p, size_t size)
 {
     size_t size_max = replica_reply_max(p->node, p->command);
+    if (fail_if_overdrawn(p, size)) return false;
     if (size <= size_max && (size <= IO_OUT_LOW || budget_has(p->node, 2 * size))) return true;
     buf_deinit(&p->reply);
     p->fanout.failed = true;
@@ -463,7 +476,7 @@ static void parent_add(struct request *p, const struct request *child)
         p->fanout.failed = true;
     } else if (p->wait.replicas) { /* the minimum over all groups */
         if (got.number < p->fanout.sum) p->fanout.sum = got.number;
-    } else {
+    } else if (!fail_if_overdrawn(p, p->reply.size + got.bytes.size)) {
         p->fanout.sum += got.number;
         if (got.type == REPLY_TYPE_ARRAY) buf_append_bytes(&p->reply, got.bytes);
     }

@@ -491,7 +491,8 @@ static bool is_unwanted(const void *ctx)
 static bool must_wait(const void *ctx)
 {
     const struct request *r = ((const struct offload *)ctx)->r;
-    return r->client && !r->writes && !r->offload.age && client_is_throttled(r->client);
+    return r->client && !r->writes && !r->offload.age &&
+           (client_is_throttled(r->client) || client_is_overdrawn(r));
 }
 
 /* ---- pinning the state ---- */

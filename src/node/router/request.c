@@ -810,6 +810,16 @@ static bool needs_earlier_replies(const struct request *r, const struct group *g
     return r->writes && !leader_receipts_can_carry(r, g);
 }
 
+/* A request that has begun must not wait for this, because it may hold locks. */
+static enum attempt reject_overdrawn(struct request *r)
+{
+    struct reply out = request_clear_reply(r);
+    reply_failf(&out, FAILURE_MEMORY_BUDGET, TEXT_OVERDRAWN);
+    r->node->stats.refused_memory++;
+    request_done(r);
+    return ATTEMPT_FINISHED;
+}
+
 static enum attempt attempt(struct request *r, struct group *g)
 {
     struct node *n = r->node;
@@ -836,6 +846,8 @@ static enum attempt attempt(struct request *r, struct group *g)
                                    .claim = &r->lock.claim};
     enum obstacle obstacle = obstacle_find(g, query);
     if (obstacle == OBSTACLE_TIME_SLICE) return wait_for_slice(r, g);
+    if (obstacle == OBSTACLE_NONE && r->client && query.budgeted && client_is_overdrawn(r))
+        return reject_overdrawn(r);
     r->lock.blocked = false;
     r->lock.wait = (struct lock_wait){0};
     /* An offloaded read starts again, because its state must also include this lock's end. */

@@ -17,6 +17,7 @@ struct router_hooks {
     bool (*intercept_reply)(struct request *r);
     /* Is called when a reply has been computed for a client whose user has `maxbytes`. */
     void (*measure_client)(struct client *c);
+    bool (*is_overdrawn)(const struct client *c, size_t own_bytes); /* frontend/user_memory.h */
     void (*on_free)(struct request *r); /* a request that the frontend kept is being freed */
     /* Hook that the router calls when a request turns out to need keys of several groups, so that
      * it is run as a cross-group transaction. */

@@ -105,6 +105,13 @@ static bool is_search_too_large(const struct transaction *t, const struct txn_pa
            remote_rows_bytes(t->rows) + reply_bytes > node_size_limit(t->node, TXN_ROWS_MAX);
 }
 
+bool transaction_fits_maxbytes(struct transaction *t, size_t more_bytes)
+{
+    if (!t->r || t->kind == TXN_KIND_INTERACTIVE) return true;
+    client_charge_reply(t->r, remote_rows_bytes(t->rows) + more_bytes);
+    return !client_is_overdrawn(t->r);
+}
+
 static void send_part(struct transaction *t, uint32_t i);
 
 /* Records the facts for scan_is_obstructed. */
@@ -126,6 +133,10 @@ static void handle_reply(struct transaction *t, uint32_t i, struct parsed_reply 
         keep_error(t, FAILURE_LIMIT,
                    BYTES("ERR the groups' results of this search are too large to be merged; "
                          "request fewer results or fields"));
+        t->retryable = false;
+        transaction_event(t, TXN_EV_NO, i);
+    } else if (p->last_effect == TXN_FX_LOCK && !transaction_fits_maxbytes(t, result.bytes.size)) {
+        keep_error(t, FAILURE_MEMORY_BUDGET, BYTES("OOM " TEXT_OVERDRAWN));
         t->retryable = false;
         transaction_event(t, TXN_EV_NO, i);
     } else if (p->last_effect == TXN_FX_LOCK) {

@@ -104,4 +104,8 @@ bool transaction_pass_restore_point(struct transaction *t);
 /* Records a flush that has or may have committed. `outcome` is an enum txn_outcome. */
 void transaction_record_flush(const struct transaction *t, uint8_t outcome);
 
+/* Charges the rows and `more_bytes` to the request's user, unless they belong to a BEGIN session.
+ * Returns false if the request must fail because that user is overdrawn. */
+bool transaction_fits_maxbytes(struct transaction *t, size_t more_bytes);
+
 #endif

@@ -236,6 +236,7 @@ bool transaction_keep_run(struct transaction *t, const struct view *v)
         transaction_lock_more(t, more);
         return false;
     }
+    (void)transaction_fits_maxbytes(t, t->reply.size);
     transaction_note_run(t, t, v);
     return true;
 }
@@ -342,6 +343,8 @@ void transaction_advance_time(struct transaction *t)
 void transaction_evaluate(struct transaction *t)
 {
     ASSERT(t->stage == TXN_STAGE_RUNNING && t->machine.phase == TXN_EVALUATING && t->r);
+    if (!transaction_fits_maxbytes(t, 0))
+        return txn_eval_rejectf(t, FAILURE_MEMORY_BUDGET, TEXT_OVERDRAWN);
     if (transaction_script_is_paused(t)) return transaction_script_run(t);
     transaction_advance_time(t);
     if (!budget_available(t->node)) /* the reply needs memory in addition to the rows */
