@@ -209,16 +209,28 @@ TEST(a_subscriber_that_never_reads_is_disconnected_without_affecting_others, CI)
     cluster_deinit(&c);
 }
 
-/* Publishes more at one instant than a node queues, as the writes of many groups can. */
-static void overflow_backlogs(struct cluster *c)
+static struct client *subscriber_of(struct cluster *c, uint32_t node, const char *line)
+{
+    SCOPED_BUF reply = {0};
+    struct client *k = client_open(c, node);
+    client_sendf(k, "%s", line);
+    assert_int_equal(client_reply(k, &reply).data[0], '*');
+    return k;
+}
+
+/* Publishes more at one instant than a node queues, as the writes of many groups can. A message to
+ * the channel `last` follows, unless that is NULL. */
+static void overflow_backlogs(struct cluster *c, const char *last)
 {
     static uint8_t large[1 << 20];
-    for (uint32_t i = 0; i < 2; i++)
-        client_check(client_open(c, i), "SUBSCRIBE d",
-                     "*3\r\n$9\r\nsubscribe\r\n$1\r\nd\r\n:1\r\n");
-    for (int i = 0; i < 66; i++)
+    for (uint32_t i = 0; i < 2; i++) (void)subscriber_of(c, i, "PSUBSCRIBE d:*");
+    for (uint8_t i = 0; i < 90; i++)
         message_put(&c->member[0].node->pubsub.messages,
-                    &(struct message){TOPIC_CHANNEL, BYTES("d"), bytes_of(large, sizeof large)});
+                    &(struct message){TOPIC_CHANNEL, bytes_of((uint8_t[]){'d', ':', i}, 3),
+                                      bytes_of(large, sizeof large)});
+    if (last)
+        message_put(&c->member[0].node->pubsub.messages,
+                    &(struct message){TOPIC_CHANNEL, bytes_str(last)});
     cluster_run(c, 1000);
 }
 
@@ -228,13 +240,34 @@ TEST(a_node_for_which_messages_were_dropped_disconnects_its_subscribers, CI)
     cluster_init(&c, 3, 1, 3);
     struct client *local = subscriber(&c, 0), *remote = subscriber(&c, 1);
     struct client *unaffected = subscriber(&c, 2);
-    overflow_backlogs(&c);
+    overflow_backlogs(&c, "c");
     assert_null(local->conn);
     assert_null(remote->conn);
-    expect_no_more(unaffected);
+    client_expect(unaffected, "*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$0\r\n\r\n");
     remote = subscriber(&c, 1);
     client_check(client_open(&c, 0), "PUBLISH c a", ":2\r\n");
     client_expect(remote, MESSAGE("a"));
+    cluster_deinit(&c);
+}
+
+TEST(dropped_messages_disconnect_only_the_subscribers_that_may_have_missed_one, CI)
+{
+    static const char *const spared[] = {"SUBSCRIBE c", "SUBSCRIBE d", "PSUBSCRIBE de*",
+                                         "PSUBSCRIBE d"};
+    static const char *const closed[] = {"SUBSCRIBE d:X", "PSUBSCRIBE *", "PSUBSCRIBE d[:]?",
+                                         "PSUBSCRIBE \\d:X"};
+    struct client *k[2][2][4];
+    struct cluster c;
+    cluster_init(&c, 2, 1, 1);
+    for (uint32_t i = 0; i < 8; i++) {
+        k[i / 4][0][i % 4] = subscriber_of(&c, i / 4, spared[i % 4]);
+        k[i / 4][1][i % 4] = subscriber_of(&c, i / 4, closed[i % 4]);
+    }
+    overflow_backlogs(&c, NULL);
+    for (uint32_t i = 0; i < 8; i++) {
+        assert_non_null(k[i / 4][0][i % 4]->conn);
+        assert_null(k[i / 4][1][i % 4]->conn);
+    }
     cluster_deinit(&c);
 }
 
@@ -243,7 +276,7 @@ TEST(a_drop_is_not_reported_to_peers_before_the_upgrade_is_finished, CI)
     struct cluster c;
     cluster_init_held(&c, 2, 1, 1);
     struct client *remote = subscriber(&c, 1);
-    overflow_backlogs(&c);
+    overflow_backlogs(&c, "c");
     expect_no_more(remote);
     cluster_deinit(&c);
 }

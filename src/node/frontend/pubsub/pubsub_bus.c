@@ -13,7 +13,7 @@
  *   'n' message                    A published message (redis/command/message.h).
  *   'o' stamps messages (blobs)    The messages of a write, which are dropped if they are late
  *                                  (message_order.c).
- *   'x'                            The sender has dropped a message, because its backlog is full.
+ *   'x' prefix (blob)              A full backlog has dropped messages for such channels (gap.h).
  *   's' blob                       Keys that were written (node->invalidation).
  *   'k' round:8                    SCRIPT KILL, sent in this round.
  *   'K' round:8                    The SCRIPT KILL of the receiver's round has aborted a script.
@@ -96,12 +96,20 @@ static void update_echo(struct node *n, struct pubsub_peer *pp)
     pp->ack_due |= pp->echoed_round != before;
 }
 
+/* The report precedes all later messages, so that no subscriber continues after the gap. */
+static void report_gap(struct peer *p)
+{
+    struct gap *g = &p->node->pubsub.bus->peer[node_position(p->id)].gap;
+    for (uint32_t i = 0; i < g->count; i++) buf_blob(record_begin(p, 'x'), gap_prefix(g, i));
+    if (g->count) gap_clear(g);
+}
+
 static void send_changes(struct pubsub_bus *bus, struct peer *p)
 {
     struct pubsub_peer *pp = &bus->peer[node_position(p->id)];
     bool fresh = pp->up_since != p->up_since;
     pp->up_since = p->up_since;
-    pp->drop_reported = false;
+    report_gap(p);
     for (int kind = 0; fresh && kind < TOPIC_KINDS; kind++)
         LIST_FOR_EACH (struct topic, t, &bus->topics[kind], link)
             if (t->local_count) send_count(p, t);
@@ -126,18 +134,16 @@ static void enqueue(struct pubsub_bus *bus, const struct message *message)
 {
     if (bus->queue.size - bus->queue_at <= QUEUE_MAX) return message_put(&bus->queue, message);
     bus->dropped++;
-    bus->has_gap = true;
+    gap_add(&bus->gap, message->channel);
 }
 
-/* The report precedes all later messages, so that no subscriber continues after the gap. */
-static void drop_message_for(struct peer *p)
+static void drop_message_for(struct peer *p, const struct message *message)
 {
     struct pubsub_bus *bus = p->node->pubsub.bus;
-    struct pubsub_peer *pp = &bus->peer[node_position(p->id)];
     bus->dropped++;
-    if (pp->drop_reported || node_cluster_version(p->node) < CLUSTER_VERSION_DROPS) return;
-    (void)record_begin(p, 'x');
-    pp->drop_reported = true;
+    if (node_cluster_version(p->node) < CLUSTER_VERSION_DROPS) return;
+    gap_add(&bus->peer[node_position(p->id)].gap, message->channel);
+    bus->peers_due = true;
 }
 
 /* Queues the messages of one write for this node's subscribers, unless they are late. */
@@ -178,6 +184,7 @@ static void send_stamped(struct peer *p, struct bytes stamps)
 static void send_message(struct peer *p, const struct message *message, struct bytes stamps)
 {
     struct pubsub_peer *pp = &p->node->pubsub.bus->peer[node_position(p->id)];
+    report_gap(p);
     message_put(stamps.size ? &pp->messages : record_begin(p, 'n'), message);
     if (pp->messages.size > RECORD_BYTES) send_stamped(p, stamps);
     pp->ack_due = true; /* sends the round, which the peer acknowledges */
@@ -194,7 +201,7 @@ static struct node_set send_to_nodes(struct node *n, const struct message *messa
         if (!p || (n->pubsub.bus->peer[node_position(i)].received_round && !node_set_has(nodes, i)))
             continue;
         if (backlog_bytes(p) > QUEUE_MAX / 2) {
-            drop_message_for(p); /* leave the rest of the buffer for replication */
+            drop_message_for(p, message); /* leave the rest of the buffer for replication */
             continue;
         }
         send_message(p, message, stamps);
@@ -357,7 +364,7 @@ bool pubsub_on_frame(struct peer *p, struct bytes payload)
         else if (type == 'o')
             receive_stamped(p, &r);
         else if (type == 'x')
-            p->node->pubsub.bus->has_gap = true;
+            gap_add(&p->node->pubsub.bus->gap, reader_blob(&r));
         else if (type == 's')
             tracking_invalidate(p->node, reader_blob(&r));
         else if (type == 'n' && message_next(&r, &message))
@@ -387,6 +394,7 @@ void pubsub_peer_lost(struct peer *p)
     forget_node(p->node->pubsub.bus, node_position(p->id));
     if (!p->removed) return;
     buf_deinit(&pp->records);
+    gap_clear(&pp->gap);
     *pp = (struct pubsub_peer){0};
 }
 
@@ -421,15 +429,16 @@ static void deliver_to(void *ctx, struct topic *t)
     d->steps -= (int64_t)(t->local_count * (20 + d->text.size / 8));
 }
 
-/* The channels of dropped messages are unknown, so any subscriber may have missed one. */
 static void close_subscribers(struct pubsub_bus *bus)
 {
     for (int kind = 0; kind < TOPIC_KINDS; kind++)
-        LIST_FOR_EACH (struct topic, t, &bus->topics[kind], link)
+        LIST_FOR_EACH (struct topic, t, &bus->topics[kind], link) {
+            if (!gap_affects(&bus->gap, t->name, kind == TOPIC_PATTERN)) continue;
             LIST_FOR_EACH (struct subscription, s, &t->subscriptions, topic_link)
                 client_close_async(s->client, "pub/sub messages for this node were dropped, "
                                               "because they exceeded its backlog; subscribe again");
-    bus->has_gap = false;
+        }
+    gap_clear(&bus->gap);
 }
 
 static void deliver(struct pubsub_bus *bus)
@@ -620,7 +629,7 @@ bool pubsub_end_iteration(struct node *n)
         buf_deinit(&n->pubsub.messages);
     }
     bus->route_steps = ITERATION_STEPS_MAX;
-    if (bus->has_gap) close_subscribers(bus);
+    if (bus->gap.count) close_subscribers(bus);
     if (bus->queue.size) {
         io_set_activity(n->io, "delivering pub/sub messages", UINT32_MAX);
         deliver(bus);
@@ -680,6 +689,7 @@ void pubsub_free(struct node *n)
     for (uint16_t i = 1; i <= NODE_POSITIONS; i++) {
         forget_node(bus, i);
         buf_deinit(&bus->peer[i].records);
+        gap_clear(&bus->peer[i].gap);
     }
     map_deinit(&bus->by_name);
     map_deinit(&bus->bytes_by_user);
@@ -688,6 +698,7 @@ void pubsub_free(struct node *n)
     mem_free(n->frontend.tracking);
     buf_deinit(&n->invalidation.keys);
     buf_deinit(&bus->queue);
+    gap_clear(&bus->gap);
     buf_deinit(&n->pubsub.messages);
     mem_free(bus);
 }

@@ -19,6 +19,7 @@
 #ifndef SYNOD_NODE_FRONTEND_PUBSUB_BUS_H
 #define SYNOD_NODE_FRONTEND_PUBSUB_BUS_H
 
+#include "node/frontend/pubsub/gap.h"
 #include "node/router/request.h"
 #include "redis/command/message.h"
 
@@ -100,7 +101,7 @@ struct pubsub_peer {
     /* True if client-side caching invalidations for the peer were dropped, so the peer must make
      * its tracking clients discard all cached keys. */
     bool missed_invalidations;
-    bool drop_reported; /* this loop iteration has reported a dropped message to the peer */
+    struct gap gap; /* the dropped messages that have not been reported to the peer */
     /* encoded pub/sub updates to send to the peer at the end of this event loop iteration */
     struct buf records;
     struct buf messages; /* the peer's share of the messages that pubsub_publish is routing */
@@ -146,7 +147,7 @@ struct pubsub_bus {
     /* The progress of matching the oldest undelivered message against the subscribed channels and
      * patterns, which may take many event loop iterations. */
     struct topic_search delivery;
-    bool has_gap;     /* a full backlog has dropped a message, and the subscribers are still open */
+    struct gap gap;   /* the dropped messages whose subscribers are still open */
     bool lagging;     /* the queue is long, so publishers should wait */
     uint64_t dropped; /* number of messages dropped because they were late or a queue was full */
 };
