@@ -86,6 +86,16 @@
 /* RocksDB cuts its output so that compacting one of the files later rewrites about this many. */
 #define COMPACTION_FILES 4
 
+/* An iterator reads a block of every sorted run, even of a file whose keys lie outside its range.
+ * After a salvage, the damaged files matter only in their unreadable ranges. Iterators therefore
+ * leave these files out, and fail when they reach such a range. A bypass does not apply to a
+ * snapshot that is older than the salvage, and does not change once it is published. */
+struct bypass {
+    atomic_uint references;
+    struct rocks_files *files;
+    struct range_set unreadable; /* Stored keys. */
+};
+
 struct engine_rocks {
     struct engine engine;
     rocksdb_t *db;
@@ -125,6 +135,7 @@ struct engine_rocks {
     bool needs_reopen;
     struct salvage {
         struct rocks_salvage *scan; /* NULL unless a salvage is in progress. */
+        struct bypass *bypass;      /* Its result so far. */
         struct buf keys;            /* Blobs of the stored keys that are yet to be written. */
         uint64_t file[DAMAGED_MAX];
         uint32_t file_count;
@@ -135,7 +146,8 @@ struct engine_rocks {
     uint64_t key_bytes;            /* The uncompressed size of all stored keys (store_measure). */
     uint64_t damaged[DAMAGED_MAX]; /* Numbers of the damaged SST files. */
     uint32_t damaged_count;
-    size_t joining_bytes; /* The divided rows that blocking reads are putting together. */
+    struct bypass *_Atomic bypass; /* Of the last complete salvage, or NULL. */
+    size_t joining_bytes;          /* The divided rows that blocking reads are putting together. */
     pthread_cond_t has_joined;
     char last_error[400];
 };
@@ -149,6 +161,8 @@ struct engine_iter {
     size_t span, last_span;          /* The span that is being read, and the one to end with. */
     struct buf stored_lo, stored_hi; /* The part of the range that lies in `span`. */
     bool reverse, started, block;
+    struct bypass *bypass;         /* May be NULL. */
+    bool ends_at_damage;           /* The stored range was cut short by the bypass. */
     struct buf joined_key, joined; /* The current row, if it is divided. */
     bool from_snapshot; /* Reads an engine snapshot, typically for a background computation. */
     unsigned steps;     /* May wrap around. */
@@ -157,6 +171,7 @@ struct engine_iter {
 struct engine_snapshot {
     struct rocks_view *view;
     const rocksdb_snapshot_t *snapshot; /* Borrowed if it is the view's. */
+    struct bypass *bypass;              /* For `snapshot`; may be NULL. */
 };
 
 static struct engine_rocks *rocks_of(struct engine *e)
@@ -245,6 +260,47 @@ static int rocks_write_error(struct engine_rocks *r, char *take_text)
     return error;
 }
 
+/* ---- bypassing damaged files ---- */
+
+static struct bypass *bypass_share(struct bypass *b)
+{
+    if (b) b->references++;
+    return b;
+}
+
+/* Call it before the state to be read is chosen. Returns NULL if the store has no bypass. */
+static struct bypass *bypass_hold(struct engine_rocks *r)
+{
+    if (!r->bypass) return NULL;
+    pthread_mutex_lock(&r->lock);
+    struct bypass *b = bypass_share(r->bypass);
+    pthread_mutex_unlock(&r->lock);
+    return b;
+}
+
+static void bypass_release(struct bypass *b)
+{
+    if (!b || --b->references) return;
+    rocks_files_free(b->files);
+    range_set_deinit(&b->unreadable);
+    mem_free(b);
+}
+
+static struct bypass *bypass_new(const struct rocks_salvage *scan)
+{
+    struct bypass *b = mem_zalloc(sizeof *b);
+    b->files = rocks_salvage_files(scan);
+    return bypass_share(b);
+}
+
+static void bypass_publish(struct engine_rocks *r, struct bypass *take_bypass)
+{
+    pthread_mutex_lock(&r->lock);
+    struct bypass *old = atomic_exchange(&r->bypass, take_bypass);
+    pthread_mutex_unlock(&r->lock);
+    bypass_release(old);
+}
+
 /* ---- reading ---- */
 
 static rocksdb_readoptions_t *read_options_new(bool block)
@@ -304,10 +360,13 @@ static struct engine_range iter_range(const struct engine_iter *it)
 static void iter_set_bounds(struct engine_iter *it)
 {
     planes_store_range(&it->view->planes, it->span, iter_range(it), &it->stored_lo, &it->stored_hi);
-    rocksdb_readoptions_set_iterate_lower_bound(it->options, (const char *)it->stored_lo.data,
-                                                it->stored_lo.size);
-    rocksdb_readoptions_set_iterate_upper_bound(it->options, (const char *)it->stored_hi.data,
-                                                it->stored_hi.size);
+    struct engine_range stored = {buf_bytes(&it->stored_lo), buf_bytes(&it->stored_hi)};
+    it->ends_at_damage =
+        it->bypass && range_set_stop_at(&it->bypass->unreadable, &stored, it->reverse);
+    rocksdb_readoptions_set_iterate_lower_bound(it->options, (const char *)stored.lo.data,
+                                                stored.lo.size);
+    rocksdb_readoptions_set_iterate_upper_bound(it->options, (const char *)stored.hi.data,
+                                                stored.hi.size);
 }
 
 /* Starts to read RocksDB through `view`, at `snapshot` unless that is NULL. */
@@ -335,6 +394,8 @@ static struct engine_iter *iter_make(struct engine_rocks *r, const struct engine
     it->options = take_options;
     buf_append_bytes(&it->lo, range.lo);
     buf_append_bytes(&it->hi, range.hi);
+    it->bypass = at && at->snapshot ? bypass_share(at->bypass) : bypass_hold(r);
+    if (it->bypass) rocks_files_skip(it->bypass->files, it->options);
     for (;; iter_close(it)) {
         struct rocks_view *view = rocks_views_hold(r->views, at ? at->view : NULL);
         iter_open(it, view, at ? at->snapshot : view->snapshot);
@@ -374,6 +435,7 @@ static void rocks_snapshot_free(struct engine *e, struct engine_snapshot *s)
     struct engine_rocks *r = rocks_of(e);
     if (s->snapshot != s->view->snapshot) rocksdb_release_snapshot(r->db, s->snapshot);
     view_release(r, s->view);
+    bypass_release(s->bypass);
     rocks_reclaim_note_snapshot_released(r->reclaim);
     mem_free(s);
 }
@@ -383,6 +445,7 @@ static struct engine_snapshot *rocks_snapshot_new(struct engine *e)
     struct engine_rocks *r = rocks_of(e);
     for (;;) {
         struct engine_snapshot *s = mem_alloc(sizeof *s);
+        s->bypass = bypass_hold(r);
         s->view = rocks_views_hold(r->views, NULL);
         s->snapshot = s->view->snapshot ? s->view->snapshot : rocksdb_create_snapshot(r->db);
         /* Otherwise the snapshot may have a newer state than its map describes. */
@@ -434,6 +497,7 @@ static enum engine_result iter_step(struct engine_iter *it, struct bytes *key, s
         char *error = NULL;
         rocksdb_iter_get_error(it->iter, &error);
         if (error) return rocks_read_error(it->engine, "iterate", error);
+        if (it->ends_at_damage) return ENGINE_E_IO;
         if (it->span == it->last_span) return ENGINE_ABSENT;
         iter_enter_span(it, it->reverse ? it->span - 1 : it->span + 1);
     }
@@ -464,6 +528,7 @@ static void rocks_iter_free(struct engine_iter *it)
 {
     iter_close(it);
     rocksdb_readoptions_destroy(it->options);
+    bypass_release(it->bypass);
     buf_deinit(&it->lo);
     buf_deinit(&it->hi);
     buf_deinit(&it->stored_lo);
@@ -1463,6 +1528,7 @@ static void damage_set(struct engine_rocks *r, uint64_t number, bool is_damaged)
     else if (is_damaged && !was_damaged && i < DAMAGED_MAX)
         r->damaged[r->damaged_count++] = number;
     pthread_mutex_unlock(&r->lock);
+    if (was_damaged && !is_damaged) bypass_publish(r, NULL);
     if (is_damaged || was_damaged) damage_mark(r, number, is_damaged);
 }
 
@@ -1566,20 +1632,29 @@ static void add_rows_of(struct range_set *rows, struct engine_range keys)
     }
 }
 
+/* Notes unreadable stored keys of one span. */
+static void salvage_lose(struct salvage_step *step, struct engine_range stored)
+{
+    range_set_add(&step->engine->salvage.bypass->unreadable, stored);
+    add_rows_of(step->unreadable,
+                (struct engine_range){planes_strip(stored.lo), planes_strip(stored.hi)});
+}
+
 /* Ignores the garbage in the range, and the system keys, which the plan of a repair copies. */
 static void salvage_note_range(void *ctx, struct rocks_slice first, struct rocks_slice end)
 {
     struct salvage_step *step = ctx;
     struct rocks_view *view = rocks_views_hold(step->engine->views, NULL);
+    range_set_add(
+        &step->engine->salvage.bypass->unreadable,
+        (struct engine_range){bytes_of(first.data, first.size), bytes_of(end.data, end.size)});
     for (size_t span = 0; span + 1 < view->planes.span_count; span++) {
         struct rocks_range stored = planes_span_range(&view->planes, span);
         struct bytes lo = rocks_bound_bytes(&stored.lo), hi = rocks_bound_bytes(&stored.hi);
         if (bytes_compare(lo, bytes_of(first.data, first.size)) < 0)
             lo = bytes_of(first.data, first.size);
         if (bytes_compare(hi, bytes_of(end.data, end.size)) > 0) hi = bytes_of(end.data, end.size);
-        if (bytes_compare(lo, hi) < 0)
-            add_rows_of(step->unreadable,
-                        (struct engine_range){planes_strip(lo), planes_strip(hi)});
+        if (bytes_compare(lo, hi) < 0) salvage_lose(step, (struct engine_range){lo, hi});
     }
     view_release(step->engine, view);
 }
@@ -1615,8 +1690,7 @@ static int salvage_write(struct salvage_step *step)
         enum engine_result result = salvage_read(&g, key, &value);
         buf_u8(&g.stored, 0);
         if (result == ENGINE_E_IO)
-            add_rows_of(step->unreadable,
-                        (struct engine_range){key, planes_strip(buf_bytes(&g.stored))});
+            salvage_lose(step, (struct engine_range){stored, buf_bytes(&g.stored)});
         else
             ingest_stored(&g, &g.writer[pieces_region(key)], stored, buf_bytes(&value),
                           result == ENGINE_ABSENT);
@@ -1639,8 +1713,10 @@ static bool salvage_begin(struct engine_rocks *r)
         (void)file_verify(r, &(uint64_t){r->damaged[i]}, 0, &(struct engine_damage){0});
     s->file_count = r->damaged_count;
     memcpy(s->file, r->damaged, sizeof s->file);
-    if (s->file_count) s->scan = rocks_salvage_new(r->db, s->file, s->file_count);
-    return s->scan;
+    if (!s->file_count) return false;
+    s->scan = rocks_salvage_new(r->db, s->file, s->file_count);
+    s->bypass = bypass_new(s->scan);
+    return true;
 }
 
 static int rocks_salvage(struct engine *e, struct range_set *unreadable)
@@ -1657,6 +1733,9 @@ static int rocks_salvage(struct engine *e, struct range_set *unreadable)
     rocks_salvage_free(s->scan);
     s->scan = NULL;
     if (error) s->file_count = 0;
+    if (!error) bypass_publish(r, bypass_share(s->bypass));
+    bypass_release(s->bypass);
+    s->bypass = NULL;
     return error;
 }
 
@@ -1777,6 +1856,8 @@ static void rocks_close(struct engine *e)
     if (r->db) rocksdb_cancel_all_background_work(r->db, 0); /* Interrupts a running merge. */
     rocks_reclaim_stop(r->reclaim);
     rocks_salvage_free(r->salvage.scan);
+    bypass_release(r->salvage.bypass);
+    bypass_release(r->bypass);
     buf_deinit(&r->salvage.keys);
     rocks_erase_free(r->erase);
     rocks_views_free(r->views);

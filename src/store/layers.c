@@ -243,16 +243,10 @@ static void merge_add_layers(const struct layers *s, struct merge_iter *m, uint6
  */
 static enum engine_result merge_stop_at_hole(struct merge_iter *m, const struct range_set *holes)
 {
-    if (!holes->count || !range_set_overlaps(holes, (struct engine_range){m->lo, m->hi}))
-        return ENGINE_ABSENT;
-    uint32_t i = range_set_find(holes, m->lo);
-    while (m->reverse && i + 1 < holes->count &&
-           bytes_compare(range_set_at(holes, i + 1).lo, m->hi) < 0)
-        i++;
-    if (m->reverse)
-        m->lo = range_set_at(holes, i).hi;
-    else
-        m->hi = range_set_at(holes, i).lo;
+    struct engine_range range = {m->lo, m->hi};
+    if (!range_set_stop_at(holes, &range, m->reverse)) return ENGINE_ABSENT;
+    m->lo = range.lo;
+    m->hi = range.hi;
     return ENGINE_E_IO;
 }
 

@@ -56,6 +56,19 @@ bool range_set_overlaps(const struct range_set *s, struct engine_range r)
     return i < s->count && is_below(range_set_at(s, i).lo, r.hi) && is_below(r.lo, r.hi);
 }
 
+bool range_set_stop_at(const struct range_set *s, struct engine_range *r, bool reverse)
+{
+    if (!s->count || !range_set_overlaps(s, *r)) return false;
+    uint32_t i = range_set_find(s, r->lo);
+    while (reverse && i + 1 < s->count && bytes_compare(range_set_at(s, i + 1).lo, r->hi) < 0) i++;
+    struct engine_range met = range_set_at(s, i);
+    if (reverse)
+        r->lo = bytes_compare(met.hi, r->hi) < 0 ? met.hi : r->hi;
+    else
+        r->hi = bytes_compare(met.lo, r->lo) > 0 ? met.lo : r->lo;
+    return true;
+}
+
 bool range_set_equal(const struct range_set *a, const struct range_set *b)
 {
     bool equal = a->count == b->count;

@@ -26,6 +26,9 @@ static inline struct engine_range range_set_at(const struct range_set *s, uint32
 uint32_t range_set_find(const struct range_set *s, struct bytes key);
 bool range_set_covers(const struct range_set *s, struct bytes key);
 bool range_set_overlaps(const struct range_set *s, struct engine_range r);
+/* Ends `r` where a reader that starts at r->lo, or at r->hi if `reverse`, first meets the set. The
+ * new bound is borrowed from the set. Returns false if `r` has no key of the set. */
+bool range_set_stop_at(const struct range_set *s, struct engine_range *r, bool reverse);
 bool range_set_equal(const struct range_set *a, const struct range_set *b);
 
 /* These functions ignore an empty `r`, and copy its bounds, which must not point into the set. */

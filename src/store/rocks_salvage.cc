@@ -24,6 +24,13 @@ Identity identity_of(const rocksdb::TableProperties &file)
     return {file.db_session_id, file.orig_file_number};
 }
 
+void skip_files(const std::set<Identity> &files, rocksdb::ReadOptions &read)
+{
+    read.table_filter = [&files](const rocksdb::TableProperties &file) {
+        return !files.count(identity_of(file));
+    };
+}
+
 struct Range {
     string lo, hi;
     bool is_lost; /* The file cannot even be opened. */
@@ -49,9 +56,7 @@ class Readers
         read.snapshot = snapshot.snapshot();
         read.iterate_upper_bound = &bound;
         with.reset(db->NewIterator(read));
-        read.table_filter = [&files](const rocksdb::TableProperties &file) {
-            return !files.count(identity_of(file));
-        };
+        skip_files(files, read);
         without.reset(db->NewIterator(read));
     }
     ~Readers()
@@ -193,6 +198,26 @@ bool rocks_salvage_step(struct rocks_salvage *s, uint64_t bytes,
         s->compare(range.hi, bytes, sink);
     if (range.is_lost || s->from >= range.hi) s->ranges.pop_back();
     return !s->ranges.empty();
+}
+
+struct rocks_files {
+    std::set<Identity> identities;
+};
+
+struct rocks_files *rocks_salvage_files(const struct rocks_salvage *s)
+{
+    return new rocks_files{s->files};
+}
+
+void rocks_files_free(struct rocks_files *files)
+{
+    delete files;
+}
+
+/* RocksDB's C API has no table filter. Its struct starts with the C++ options. */
+void rocks_files_skip(const struct rocks_files *files, rocksdb_readoptions_t *options)
+{
+    skip_files(files->identities, *reinterpret_cast<rocksdb::ReadOptions *>(options));
 }
 
 void rocks_survive_damage(rocksdb_options_t *options, void (*failed)(void *ctx, const char *text),

@@ -39,6 +39,13 @@ void rocks_salvage_free(struct rocks_salvage *s); /* Accepts NULL. */
 bool rocks_salvage_step(struct rocks_salvage *s, uint64_t bytes,
                         const struct rocks_salvage_sink *sink);
 
+/* The files of a salvage, which iterators can leave out. The set outlives the salvage. */
+struct rocks_files;
+struct rocks_files *rocks_salvage_files(const struct rocks_salvage *s);
+void rocks_files_free(struct rocks_files *files);
+/* Makes iterators with these options ignore the files. The options borrow the set. */
+void rocks_files_skip(const struct rocks_files *files, rocksdb_readoptions_t *options);
+
 /* Makes the store that is opened with `options` continue after a compaction has failed to read a
  * file; RocksDB would reject all further writes. `failed` receives the error's text, on any thread.
  */

@@ -269,3 +269,90 @@ TEST(a_small_range_with_a_bad_block_can_be_wiped_after_many_readable_ones)
     assert_int_equal(check_keys(&s, &(struct range_set){0}), 0);
     store_deinit(&s);
 }
+
+/* Reads the keys [first, end) in either direction. All rows before an error must be right. */
+static enum engine_result scan_keys(struct store *s, const struct engine_snapshot *at,
+                                    uint32_t first, uint32_t end, bool reverse)
+{
+    SCOPED_BUF lo = buf_copy(key_of(s, first));
+    struct engine_iter *it;
+    struct bytes key, value;
+    enum engine_result result = ENGINE_FOUND;
+    (void)s->engine->ops->iter_new(s->engine, at, buf_bytes(&lo), key_of(s, end), reverse, true,
+                                   &it);
+    for (uint32_t k = 0; k < end - first && result == ENGINE_FOUND; k++) {
+        uint32_t i = reverse ? end - 1 - k : first + k;
+        if (!s->version[i] || (result = engine_iter_next(s->engine, it, &key, &value))) continue;
+        assert_true(bytes_equal(key, key_of(s, i)) && bytes_equal(value, value_of(s, i)));
+    }
+    assert_int_not_equal(result, ENGINE_ABSENT);
+    if (result == ENGINE_FOUND) result = engine_iter_next(s->engine, it, &key, &value);
+    assert_int_not_equal(result, ENGINE_FOUND);
+    engine_iter_free(s->engine, it);
+    return result;
+}
+
+/* Range reads must fail exactly if they include a lost key. */
+static void check_ranges(struct store *s, const struct range_set *lost)
+{
+    for (uint32_t first = 0; first + 40 < KEYS; first += 13) {
+        uint32_t end = first + 1 + first % 40;
+        SCOPED_BUF lo = buf_copy(key_of(s, first));
+        bool fails =
+            range_set_overlaps(lost, (struct engine_range){buf_bytes(&lo), key_of(s, end)});
+        assert_int_equal(scan_keys(s, NULL, first, end, first % 2),
+                         fails ? ENGINE_E_IO : ENGINE_ABSENT);
+    }
+}
+
+static bool next_middle_write(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
+{
+    struct store *s = ctx;
+    return s->at < KEYS / 3 * 2 && next_write(ctx, key, value, deleted);
+}
+
+/* Adds file number 3, which has only the middle third of the keys. */
+static void write_middle(struct store *s)
+{
+    s->batch++;
+    s->at = KEYS / 3;
+    assert_int_equal(engine_ingest(s->engine, &(struct engine_source){next_middle_write, s}), 0);
+}
+
+TEST(after_a_salvage_only_range_reads_of_the_lost_keys_fail)
+{
+    for (uint64_t per_mille = 0; per_mille < 1000; per_mille += 450) {
+        struct store s;
+        struct range_set lost = {0};
+        store_init(&s, 1);
+        write_middle(&s);
+        flip(&s, 3, per_mille);
+        reopen(&s);
+        scrub_all(&s);
+        assert_int_equal(world_salvage(s.engine, &lost), 0);
+        assert_in_range(check_keys(&s, &lost), 1, KEYS / 10);
+        check_ranges(&s, &lost);
+        flip(&s, 3, per_mille);
+        range_set_deinit(&lost);
+        assert_int_equal(world_salvage(s.engine, &lost), -ENOENT);
+        check_ranges(&s, &lost);
+        store_deinit(&s);
+    }
+}
+
+/* The snapshot lacks the rows that the salvage has written. */
+TEST(a_snapshot_from_before_a_salvage_still_reads_the_damaged_file)
+{
+    struct store s;
+    struct range_set lost = {0};
+    store_init(&s, 1);
+    flip(&s, 2, 800);
+    reopen(&s);
+    scrub_all(&s);
+    struct engine_snapshot *before = engine_snapshot_new(s.engine);
+    assert_int_equal(world_salvage(s.engine, &lost), 0);
+    assert_int_equal(scan_keys(&s, before, 0, KEYS / 2, false), ENGINE_ABSENT);
+    engine_snapshot_free(s.engine, before);
+    range_set_deinit(&lost);
+    store_deinit(&s);
+}
