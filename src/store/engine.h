@@ -174,7 +174,8 @@ struct engine_ops {
     /* Takes one step of saving the readable rows from the files that `scrub` has found damaged,
      * and adds the keys that cannot be read to `unreadable`. No key changes its value. Returns 1
      * while steps remain, and 0 after the last. Otherwise returns a negative errno, which is
-     * -ENOENT if no file is damaged any more. The call after a result below 1 starts again. Blocks.
+     * -ENOENT if no file is damaged any more, and -ESTALE if the engine must be reopened first. The
+     * call after a result below 1 starts again. Blocks.
      */
     int (*salvage)(struct engine *e, struct range_set *unreadable);
     /* Schedules the removal of the files that the last complete salvage covered, together with a

@@ -162,6 +162,7 @@ struct engine_iter {
     struct buf stored_lo, stored_hi; /* The part of the range that lies in `span`. */
     bool reverse, started, block;
     struct bypass *bypass;         /* May be NULL. */
+    bool ignores_damage;           /* See iter_make_intact. */
     bool ends_at_damage;           /* The stored range was cut short by the bypass. */
     struct buf joined_key, joined; /* The current row, if it is divided. */
     bool from_snapshot; /* Reads an engine snapshot, typically for a background computation. */
@@ -361,8 +362,8 @@ static void iter_set_bounds(struct engine_iter *it)
 {
     planes_store_range(&it->view->planes, it->span, iter_range(it), &it->stored_lo, &it->stored_hi);
     struct engine_range stored = {buf_bytes(&it->stored_lo), buf_bytes(&it->stored_hi)};
-    it->ends_at_damage =
-        it->bypass && range_set_stop_at(&it->bypass->unreadable, &stored, it->reverse);
+    it->ends_at_damage = it->bypass && !it->ignores_damage &&
+                         range_set_stop_at(&it->bypass->unreadable, &stored, it->reverse);
     rocksdb_readoptions_set_iterate_lower_bound(it->options, (const char *)stored.lo.data,
                                                 stored.lo.size);
     rocksdb_readoptions_set_iterate_upper_bound(it->options, (const char *)stored.hi.data,
@@ -385,16 +386,17 @@ static void iter_close(struct engine_iter *it)
     view_release(it->engine, it->view);
 }
 
-/* Takes ownership of the read options. Reads the current state if `at` is NULL. */
-static struct engine_iter *iter_make(struct engine_rocks *r, const struct engine_snapshot *at,
-                                     struct engine_range range, rocksdb_readoptions_t *take_options)
+static struct engine_iter *iter_make_with(struct engine_rocks *r, const struct engine_snapshot *at,
+                                          struct engine_range range,
+                                          rocksdb_readoptions_t *take_options,
+                                          struct bypass *take_bypass)
 {
     struct engine_iter *it = mem_zalloc(sizeof *it);
     it->engine = r;
     it->options = take_options;
     buf_append_bytes(&it->lo, range.lo);
     buf_append_bytes(&it->hi, range.hi);
-    it->bypass = at && at->snapshot ? bypass_share(at->bypass) : bypass_hold(r);
+    it->bypass = take_bypass;
     if (it->bypass) rocks_files_skip(it->bypass->files, it->options);
     for (;; iter_close(it)) {
         struct rocks_view *view = rocks_views_hold(r->views, at ? at->view : NULL);
@@ -402,6 +404,23 @@ static struct engine_iter *iter_make(struct engine_rocks *r, const struct engine
         /* Otherwise the iterator may see a newer state than its map describes. */
         if (at || view->snapshot || rocks_views_is_current(r->views, view)) return it;
     }
+}
+
+/* Takes ownership of the read options. Reads the current state if `at` is NULL. */
+static struct engine_iter *iter_make(struct engine_rocks *r, const struct engine_snapshot *at,
+                                     struct engine_range range, rocksdb_readoptions_t *take_options)
+{
+    struct bypass *bypass = at && at->snapshot ? bypass_share(at->bypass) : bypass_hold(r);
+    return iter_make_with(r, at, range, take_options, bypass);
+}
+
+/* Reads only the other files, even in the unreadable ranges. Its rows there may be out of date. */
+static struct engine_iter *iter_make_intact(struct engine_rocks *r, struct engine_range range,
+                                            struct bypass *take_bypass)
+{
+    struct engine_iter *it = iter_make_with(r, NULL, range, read_options_new(true), take_bypass);
+    it->ignores_damage = true;
+    return it;
 }
 
 static enum engine_result rocks_iter_new(struct engine *e, const struct engine_snapshot *at,
@@ -1082,8 +1101,31 @@ static enum engine_result directory_seek(struct ingest *g, struct bytes wanted)
     return is_past ? ENGINE_ABSENT : g->directory_result;
 }
 
+/* Derives a row's directory entry from its pieces. */
+static enum engine_result directory_derive(struct ingest *g, struct bytes row, struct buf *entry)
+{
+    SCOPED_BUF first = {0}, end = {0};
+    struct bytes key, piece;
+    pieces_key(&first, row, 0);
+    pieces_key(&end, row, PIECES_MAX);
+    struct engine_iter *it = iter_make(g->engine, &(struct engine_snapshot){g->view},
+                                       (struct engine_range){buf_bytes(&first), buf_bytes(&end)},
+                                       read_options_new(true));
+    uint16_t count = 0;
+    enum engine_result result;
+    while ((result = iter_step(it, &key, &piece)) == ENGINE_FOUND)
+        count = be16_get(key.data + key.size - 2) + 1;
+    rocks_iter_free(it);
+    buf_clear(entry);
+    if (result != ENGINE_ABSENT || !count) return result;
+    be16_put(buf_reserve(entry, 2), count);
+    entry->size = 2;
+    return ENGINE_FOUND;
+}
+
 /* Returns the number of pieces that the store has for the row. A seek may meet a damaged block of
- * other rows, which must not stop this batch. Point reads then take over. */
+ * other rows, which must not stop this batch. Point reads then take over, and then the pieces
+ * themselves. If those are unreadable too, the row's repair will wipe them. */
 static uint32_t stored_piece_count(struct ingest *g, struct bytes key)
 {
     if (!g->directory || bytes_starts_with(key, "\xff")) return 0;
@@ -1095,10 +1137,11 @@ static uint32_t stored_piece_count(struct ingest *g, struct bytes key)
     if (result == ENGINE_E_IO) {
         result = get_in(g->engine, &(struct engine_snapshot){g->view}, buf_bytes(&g->scratch), true,
                         &read);
+        if (result == ENGINE_E_IO) result = directory_derive(g, key, &read);
         entry = buf_bytes(&read);
     }
     if (result == ENGINE_FOUND && entry.size == 2) return be16_get(entry.data);
-    g->lookup_failed |= result != ENGINE_ABSENT;
+    g->lookup_failed |= result == ENGINE_FOUND;
     return 0;
 }
 
@@ -1493,15 +1536,6 @@ static int file_next(const rocksdb_livefiles_t *files, uint64_t from, uint64_t *
     return best;
 }
 
-static bool file_is_live(struct engine_rocks *r, uint64_t number)
-{
-    uint64_t found = 0;
-    const rocksdb_livefiles_t *files = rocksdb_livefiles(r->db);
-    bool live = file_next(files, number, &found) >= 0 && found == number;
-    rocksdb_livefiles_destroy(files);
-    return live;
-}
-
 /* Creates or deletes the file that tells the next process of the damage. It is empty, so that a
  * full disk has room for it. After a failure, the next verification tries again. */
 static void damage_mark(struct engine_rocks *r, uint64_t number, bool is_damaged)
@@ -1515,6 +1549,31 @@ static void damage_mark(struct engine_rocks *r, uint64_t number, bool is_damaged
     else if (mknodat(dir, name, S_IFREG | 0600, 0) == 0)
         (void)fsync(dir);
     (void)close(dir);
+}
+
+/* Returns the size that the manifest records for a file, or 0 if the store does not have it. Adds
+ * the file's stored keys to `keys`, unless that is NULL. */
+static uint64_t file_describe(struct engine_rocks *r, uint64_t number, struct range_set *keys)
+{
+    uint64_t found = 0;
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(r->db);
+    int i = file_next(files, number, &found);
+    uint64_t bytes = i >= 0 && found == number ? rocksdb_livefiles_size(files, i) : 0;
+    if (bytes && keys) {
+        struct bytes first, last;
+        first.data = (const uint8_t *)rocksdb_livefiles_smallestkey(files, i, &first.size);
+        last.data = (const uint8_t *)rocksdb_livefiles_largestkey(files, i, &last.size);
+        SCOPED_BUF end = buf_copy(last);
+        buf_u8(&end, 0);
+        range_set_add(keys, (struct engine_range){first, buf_bytes(&end)});
+    }
+    rocksdb_livefiles_destroy(files);
+    return bytes;
+}
+
+static bool file_is_live(struct engine_rocks *r, uint64_t number)
+{
+    return file_describe(r, number, NULL);
 }
 
 /* A file that has become intact or has been compacted away is no longer damaged. */
@@ -1567,6 +1626,10 @@ static uint64_t file_verify(struct engine_rocks *r, uint64_t *number, uint64_t r
         struct rocks_check check = {(char *)name.data, .direct = true, .rate = rate, .db = r->db};
         check.first_key = rocksdb_livefiles_smallestkey(files, i, &check.first_key_size);
         enum rocks_verdict verdict = rocks_fs_verify(r->fs, &check, why, sizeof why);
+        if (verdict == ROCKS_FILE_INTACT && rocks_fs_has_stand_in(r->fs, *number)) {
+            verdict = ROCKS_FILE_DAMAGED;
+            (void)snprintf(why, sizeof why, "it was unreadable when the store was opened");
+        }
         /* A compaction may have deleted the file meanwhile. */
         bool is_damaged = verdict == ROCKS_FILE_DAMAGED && file_is_live(r, *number);
         if (verdict == ROCKS_FILE_UNKNOWN)
@@ -1606,6 +1669,7 @@ static bool rocks_suspects_damage(struct engine *e)
 struct salvage_step {
     struct engine_rocks *engine;
     struct range_set *unreadable;
+    int error; /* Of the first write that has failed. */
 };
 
 static void salvage_note_key(void *ctx, struct rocks_slice key)
@@ -1640,31 +1704,14 @@ static void salvage_lose(struct salvage_step *step, struct engine_range stored)
                 (struct engine_range){planes_strip(stored.lo), planes_strip(stored.hi)});
 }
 
-/* Ignores the garbage in the range, and the system keys, which the plan of a repair copies. */
-static void salvage_note_range(void *ctx, struct rocks_slice first, struct rocks_slice end)
-{
-    struct salvage_step *step = ctx;
-    struct rocks_view *view = rocks_views_hold(step->engine->views, NULL);
-    range_set_add(
-        &step->engine->salvage.bypass->unreadable,
-        (struct engine_range){bytes_of(first.data, first.size), bytes_of(end.data, end.size)});
-    for (size_t span = 0; span + 1 < view->planes.span_count; span++) {
-        struct rocks_range stored = planes_span_range(&view->planes, span);
-        struct bytes lo = rocks_bound_bytes(&stored.lo), hi = rocks_bound_bytes(&stored.hi);
-        if (bytes_compare(lo, bytes_of(first.data, first.size)) < 0)
-            lo = bytes_of(first.data, first.size);
-        if (bytes_compare(hi, bytes_of(end.data, end.size)) > 0) hi = bytes_of(end.data, end.size);
-        if (bytes_compare(lo, hi) < 0) salvage_lose(step, (struct engine_range){lo, hi});
-    }
-    view_release(step->engine, view);
-}
-
 /* Reads the stored value of a key of any region. A point read also needs the files' filters. */
 static enum engine_result salvage_read(struct ingest *g, struct bytes key, struct buf *value)
 {
     struct engine_snapshot at = {g->view};
     enum engine_result result = get_in(g->engine, &at, key, true, value);
     if (result != ENGINE_E_IO) return result;
+    if (pieces_region(key) == REGION_DIRECTORY)
+        return directory_derive(g, bytes_of(key.data + 2, key.size - 2), value);
     struct bytes found, stored;
     SCOPED_BUF end = buf_copy(key);
     buf_u8(&end, 0);
@@ -1677,7 +1724,7 @@ static enum engine_result salvage_read(struct ingest *g, struct bytes key, struc
 
 /* Writes the current state of the noted keys again, except garbage. No other ingestion may change
  * them in between. */
-static int salvage_write(struct salvage_step *step)
+static void salvage_write(struct salvage_step *step)
 {
     struct engine_rocks *r = step->engine;
     SCOPED_BUF value = {0};
@@ -1702,7 +1749,65 @@ static int salvage_write(struct salvage_step *step)
     (void)rocks_views_release(r->views, g.view);
     pthread_rwlock_unlock(&r->ingest_lock);
     buf_deinit(&r->salvage.keys);
-    return error;
+    if (!step->error) step->error = error;
+}
+
+/* Writes the directory entries of the iterator's rows again. Returns false if a read fails. */
+static bool salvage_entries(struct salvage_step *step, struct engine_iter *take_iter)
+{
+    SCOPED_BUF entry = {0}, stored = {0};
+    struct bytes key, value;
+    enum engine_result result;
+    salvage_write(step);
+    while ((result = iter_step(take_iter, &key, &value)) == ENGINE_FOUND) {
+        if (pieces_region(key) == REGION_PIECES && be16_get(key.data + key.size - 2)) continue;
+        buf_clear(&entry);
+        buf_append_bytes(&entry, DIRECTORY_PREFIX);
+        pieces_append_row_key(&entry, key);
+        planes_store_key(&take_iter->view->planes, buf_bytes(&entry), &stored);
+        buf_blob(&step->engine->salvage.keys, buf_bytes(&stored));
+        if (step->engine->salvage.keys.size > SALVAGE_KEY_BYTES) salvage_write(step);
+    }
+    rocks_iter_free(take_iter);
+    salvage_write(step);
+    return result == ENGINE_ABSENT;
+}
+
+/* The directory follows from the pieces, so its damage need not cost any row. Replaces the entries
+ * that older files have, and adds those that are missing. Returns false if the stored range has
+ * other keys too, or if the pieces are unreadable. */
+static bool salvage_directory(struct salvage_step *step, struct engine_range stored)
+{
+    struct engine_rocks *r = step->engine;
+    struct engine_range keys = {planes_strip(stored.lo), planes_strip(stored.hi)};
+    SCOPED_BUF lo = {0}, hi = {0};
+    if (pieces_region(keys.lo) != REGION_DIRECTORY || pieces_region(keys.hi) != REGION_DIRECTORY)
+        return false;
+    pieces_append_bound(&lo, REGION_PIECES, bytes_of(keys.lo.data + 2, keys.lo.size - 2));
+    pieces_append_bound(&hi, REGION_PIECES, bytes_of(keys.hi.data + 2, keys.hi.size - 2));
+    struct engine_range pieces = {buf_bytes(&lo), buf_bytes(&hi)};
+    return salvage_entries(step, iter_make_intact(r, keys, bypass_share(r->salvage.bypass))) &&
+           salvage_entries(step, iter_make(r, NULL, pieces, read_options_new(true)));
+}
+
+/* Ignores the garbage in the range, and the system keys, which the plan of a repair copies. */
+static void salvage_note_range(void *ctx, struct rocks_slice first, struct rocks_slice end)
+{
+    struct salvage_step *step = ctx;
+    struct rocks_view *view = rocks_views_hold(step->engine->views, NULL);
+    for (size_t span = 0; span + 1 < view->planes.span_count; span++) {
+        struct rocks_range stored = planes_span_range(&view->planes, span);
+        struct bytes lo = rocks_bound_bytes(&stored.lo), hi = rocks_bound_bytes(&stored.hi);
+        if (bytes_compare(lo, bytes_of(first.data, first.size)) < 0)
+            lo = bytes_of(first.data, first.size);
+        if (bytes_compare(hi, bytes_of(end.data, end.size)) > 0) hi = bytes_of(end.data, end.size);
+        struct engine_range lost = {lo, hi};
+        if (bytes_compare(lo, hi) < 0 && !salvage_directory(step, lost)) salvage_lose(step, lost);
+    }
+    struct engine_range system = {bytes_of(first.data, first.size), bytes_of(end.data, end.size)};
+    if (bytes_compare(system.lo, BYTES(PLANES_KEY)) < 0) system.lo = BYTES(PLANES_KEY);
+    range_set_add(&step->engine->salvage.bypass->unreadable, system);
+    view_release(step->engine, view);
 }
 
 /* Verifies the damaged files again, because a disk can recover. Returns false if none remains. */
@@ -1719,16 +1824,33 @@ static bool salvage_begin(struct engine_rocks *r)
     return true;
 }
 
+/* Returns true if a file needs a stand-in, or no longer needs its own. The store would not open
+ * again with a file that has the wrong size. */
+static bool salvage_needs_reopen(struct engine_rocks *r)
+{
+    const struct salvage *s = &r->salvage;
+    for (const uint64_t *file = s->file; file < s->file + s->file_count; file++) {
+        bool has_stand_in = rocks_fs_has_stand_in(r->fs, *file);
+        if (!has_stand_in && (rocks_salvage_can_open(s->scan, *file) ||
+                              rocks_fs_sst_bytes(r->fs, *file) != file_describe(r, *file, NULL)))
+            continue;
+        if (has_stand_in != rocks_fs_cannot_open(r->fs, *file, !has_stand_in)) return true;
+    }
+    return false;
+}
+
 static int rocks_salvage(struct engine *e, struct range_set *unreadable)
 {
     struct engine_rocks *r = rocks_of(e);
     struct salvage *s = &r->salvage;
     struct salvage_step step = {r, unreadable};
     struct rocks_salvage_sink sink = {salvage_note_key, salvage_note_range, &step};
-    if (!s->scan && !salvage_begin(r)) return -ENOENT;
-    bool continues = rocks_salvage_step(s->scan, SALVAGE_STEP_BYTES, &sink);
-    bool writes = s->keys.size > (continues ? SALVAGE_KEY_BYTES : 0);
-    int error = writes ? salvage_write(&step) : 0;
+    bool begins = !s->scan;
+    if (begins && !salvage_begin(r)) return -ENOENT;
+    if (begins && salvage_needs_reopen(r)) step.error = -ESTALE;
+    bool continues = !step.error && rocks_salvage_step(s->scan, SALVAGE_STEP_BYTES, &sink);
+    if (s->keys.size > (continues ? SALVAGE_KEY_BYTES : 0)) salvage_write(&step);
+    int error = step.error;
     if (continues && !error) return 1;
     rocks_salvage_free(s->scan);
     s->scan = NULL;
@@ -2129,11 +2251,50 @@ static void find_pieces(struct engine_rocks *r, bool is_repairing)
     r->has_pieces = result != ENGINE_ABSENT || is_repairing;
 }
 
+/* Returns the number of the next SST in the store's directory, or 0 at the end. */
+static uint64_t dir_next_sst(DIR *dir)
+{
+    for (struct dirent *entry; dir && (entry = readdir(dir));)
+        if (file_of_error(entry->d_name)) return file_of_error(entry->d_name);
+    return 0;
+}
+
+/* Returns true if RocksDB cannot open some file. With `tolerates`, prepares for all of them. */
+static bool find_unopenable(struct engine_rocks *r, bool tolerates)
+{
+    bool found = false;
+    DIR *dir = opendir(r->path);
+    for (uint64_t file; (tolerates || !found) && (file = dir_next_sst(dir));) {
+        if (!rocks_fs_cannot_open(r->fs, file, true)) continue;
+        found = true;
+        if (tolerates) rocks_fs_tolerate(r->fs, r->options, file), damage_mark(r, file, true);
+    }
+    if (dir) (void)closedir(dir);
+    return found;
+}
+
+/* A file with a stand-in has no readable row, so its bypass need not wait for a salvage. */
+static void bypass_stand_ins(struct engine_rocks *r)
+{
+    struct range_set keys = {0};
+    DIR *dir = opendir(r->path);
+    for (uint64_t file; (file = dir_next_sst(dir));)
+        if (rocks_fs_has_stand_in(r->fs, file) && file_describe(r, file, &keys))
+            damage_set(r, r->suspect = file, true);
+    if (dir) (void)closedir(dir);
+    if (!keys.count) return;
+    struct rocks_salvage *scan = rocks_salvage_new(r->db, r->damaged, r->damaged_count);
+    r->bypass = bypass_new(scan);
+    r->bypass->unreadable = keys;
+    rocks_salvage_free(scan);
+}
+
 /* A repair has its own copy of the map, because a damaged file may have held the stored one. */
 static bool views_start(struct engine_rocks *r, const struct rocks_repair *repair)
 {
     SCOPED_BUF stored = {0};
     struct planes planes;
+    bypass_stand_ins(r);
     if (repair)
         buf_append_bytes(&stored, rocks_repair_planes(repair));
     else if (get_with(r, r->read_blocking, BYTES(PLANES_KEY), &stored) == ENGINE_E_IO)
@@ -2226,8 +2387,7 @@ static void locks_init(struct engine_rocks *r)
     pthread_cond_init(&r->has_joined, NULL);
 }
 
-struct engine *engine_rocks_open(const struct engine_rocks_options *options, char *error,
-                                 size_t error_size)
+static struct engine_rocks *rocks_new(const struct engine_rocks_options *options)
 {
     static const struct engine_ops ops = {
         .get = rocks_get,
@@ -2258,8 +2418,6 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
         .erase = rocks_erase,
         .close = rocks_close,
     };
-    ASSERT(error_size > 0);
-    error[0] = 0;
     struct engine_rocks *r = mem_zalloc(sizeof *r);
     r->engine.ops = &ops;
     r->path = mem_strdup(options->path);
@@ -2287,8 +2445,24 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
     r->read_cached = read_options_new(false);
     r->ingest_options = rocksdb_ingestexternalfileoptions_create();
     rocksdb_ingestexternalfileoptions_set_move_files(r->ingest_options, 1);
-    if (check_key(r, error, error_size) && rocks_open_db(r, error, error_size) &&
-        reclaim_start(r, options->reclaim_pause_ms, error, error_size)) {
+    return r;
+}
+
+struct engine *engine_rocks_open(const struct engine_rocks_options *options, char *error,
+                                 size_t error_size)
+{
+    ASSERT(error_size > 0);
+    struct engine_rocks *r = rocks_new(options);
+    bool has_key = check_key(r, error, error_size);
+    bool is_open = has_key && rocks_open_db(r, error, error_size);
+    /* The search opens every file, so it needs a sign of damage. */
+    if (has_key && (!is_open || r->errors || r->suspect) && find_unopenable(r, false)) {
+        rocks_close(&r->engine);
+        (void)find_unopenable(r = rocks_new(options), true);
+        is_open = rocks_open_db(r, error, error_size);
+    }
+    if (is_open && reclaim_start(r, options->reclaim_pause_ms, error, error_size)) {
+        error[0] = 0;
         /* Set only now, because a failure while opening is returned in `error`. */
         r->fatal = options->fatal;
         r->ctx = options->ctx;

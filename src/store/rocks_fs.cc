@@ -2,12 +2,15 @@
 #include "store/rocks_gate.h"
 #include "store/rocks_calls.h"
 #include "store/rocks_crypt.hh"
+#include "store/rocks_stand_in.hh"
 
 #include <fcntl.h>
 #include <rocksdb/env.h>
 #include <rocksdb/file_system.h>
+#include <rocksdb/filter_policy.h>
 #include <rocksdb/options.h>
 #include <rocksdb/sst_file_reader.h>
+#include <rocksdb/table.h>
 #include <rocksdb/utilities/ldb_cmd.h>
 #include <sys/stat.h>
 #include <sys/uio.h>
@@ -515,8 +518,16 @@ struct rocks_fs {
     /* `guard` serves the open store, and `outside` the work on its files while it is closed. */
     std::shared_ptr<Guard> guard, outside;
     std::shared_ptr<EncryptedFileSystem> encrypted; /* Null without a keyring. */
+    std::shared_ptr<StandInFileSystem> stand_ins;
     std::unique_ptr<rocksdb::Env> env;
     rocksdb_env_t c;
+
+    std::string sst_path(uint64_t file) const
+    {
+        char name[32];
+        snprintf(name, sizeof name, "/%06llu.sst", (unsigned long long)file);
+        return path + name;
+    }
 
     /* Returns an environment for work outside the open store. */
     std::unique_ptr<rocksdb::Env> env_over(std::shared_ptr<rocksdb::FileSystem> below) const
@@ -539,7 +550,8 @@ struct rocks_fs *rocks_fs_new(const char *path, struct keyring *keyring,
     fs->outside = std::make_shared<Guard>(path, nullptr, nullptr, nullptr);
     std::shared_ptr<rocksdb::FileSystem> top = fs->guard;
     if (keyring) top = fs->encrypted = std::make_shared<EncryptedFileSystem>(top, keyring);
-    fs->env = rocks_gate_env(rocksdb::NewCompositeEnv(top));
+    fs->stand_ins = std::make_shared<StandInFileSystem>(top);
+    fs->env = rocks_gate_env(rocksdb::NewCompositeEnv(fs->stand_ins));
     fs->c = {fs->env.get(), false};
     return fs;
 }
@@ -602,13 +614,22 @@ static rocksdb::Status check_identity(rocksdb_t *db, const std::string &file,
     return rocksdb::Status::Corruption(file, "the file was replaced by another SST");
 }
 
+/* A reader checks the partitions of a file's filter when it opens the file, if it has a policy. */
+static rocksdb::Options reader_options(bool with_filter)
+{
+    rocksdb::Options options;
+    auto *table = options.table_factory->GetOptions<rocksdb::BlockBasedTableOptions>();
+    if (with_filter) table->filter_policy.reset(rocksdb::NewBloomFilterPolicy(10));
+    return options;
+}
+
 enum rocks_verdict rocks_fs_verify(struct rocks_fs *fs, const struct rocks_check *check, char *why,
                                    size_t why_size)
 {
     auto guard = std::make_shared<Guard>(fs->path.c_str(), nullptr, nullptr, fs->plan);
     std::unique_ptr<rocksdb::Env> env = fs->env_over(guard);
     Slice first_key(check->first_key, check->first_key_size);
-    rocksdb::Options options;
+    rocksdb::Options options = reader_options(check->db);
     rocksdb::Status s;
     guard->rate = check->rate;
     options.env = env.get();
@@ -626,6 +647,35 @@ enum rocks_verdict rocks_fs_verify(struct rocks_fs *fs, const struct rocks_check
     snprintf(why, why_size, "%s", s.ToString().c_str());
     bool unknown = guard->unreadable || (has_errno(s, ENOMEM) && !is_damage(s));
     return unknown ? ROCKS_FILE_UNKNOWN : ROCKS_FILE_DAMAGED;
+}
+
+bool rocks_fs_cannot_open(struct rocks_fs *fs, uint64_t file, bool with_filter)
+{
+    auto guard = std::make_shared<Guard>(fs->path.c_str(), nullptr, nullptr, nullptr);
+    std::unique_ptr<rocksdb::Env> env = fs->env_over(guard);
+    rocksdb::Options options = reader_options(with_filter);
+    options.env = env.get();
+    rocksdb::Status s = rocksdb::SstFileReader(options).Open(fs->sst_path(file));
+    return is_damage(s) && !guard->unreadable && file_bytes(fs->sst_path(file));
+}
+
+void rocks_fs_tolerate(struct rocks_fs *fs, rocksdb_options_t *options, uint64_t file)
+{
+    auto *table = options->rep.table_factory->GetOptions<rocksdb::BlockBasedTableOptions>();
+    if (!rocks_fs_cannot_open(fs, file, false)) return table->filter_policy.reset();
+    options->rep.verify_sst_unique_id_in_manifest = false;
+    fs->stand_ins->replace(fs->sst_path(file));
+}
+
+bool rocks_fs_has_stand_in(struct rocks_fs *fs, uint64_t file)
+{
+    return fs->stand_ins->replaces(fs->sst_path(file));
+}
+
+uint64_t rocks_fs_sst_bytes(struct rocks_fs *fs, uint64_t file)
+{
+    uint64_t bytes = 0;
+    return fs->env_over(fs->outside)->GetFileSize(fs->sst_path(file), &bytes).ok() ? bytes : 0;
 }
 
 void rocks_fs_remove_sst(struct rocks_fs *fs, uint64_t file)

@@ -130,6 +130,7 @@ class DamageListener : public rocksdb::EventListener
 struct rocks_salvage {
     rocksdb::DB *db;
     std::set<Identity> files;
+    std::set<uint64_t> lost_files;
     std::vector<Range> ranges; /* Those that remain, the lowest last. */
     string from;               /* The keys below it are done. */
 
@@ -141,7 +142,10 @@ struct rocks_salvage {
         db->GetPropertiesOfTablesInRange(db->DefaultColumnFamily(), &first, 1, &near)
             .PermitUncheckedError();
         auto known = near.find(file.db_path + file.name);
-        if (known != near.end()) files.insert(identity_of(*known->second));
+        if (known != near.end())
+            files.insert(identity_of(*known->second));
+        else
+            lost_files.insert(file.file_number);
         ranges.push_back({file.smallestkey, file.largestkey + '\0', known == near.end()});
     }
 
@@ -184,6 +188,11 @@ struct rocks_salvage *rocks_salvage_new(rocksdb_t *db, const uint64_t *file, uin
 void rocks_salvage_free(struct rocks_salvage *s)
 {
     delete s;
+}
+
+bool rocks_salvage_can_open(const struct rocks_salvage *s, uint64_t file)
+{
+    return !s->lost_files.count(file);
 }
 
 bool rocks_salvage_step(struct rocks_salvage *s, uint64_t bytes,

@@ -35,6 +35,8 @@ struct rocks_salvage;
 /* Takes the numbers of `count` files. Borrows `db`. */
 struct rocks_salvage *rocks_salvage_new(rocksdb_t *db, const uint64_t *file, uint32_t count);
 void rocks_salvage_free(struct rocks_salvage *s); /* Accepts NULL. */
+/* Returns false if the store cannot open the file with this number, which is one of those. */
+bool rocks_salvage_can_open(const struct rocks_salvage *s, uint64_t file);
 /* Reads about `bytes` more. Returns false once nothing remains. */
 bool rocks_salvage_step(struct rocks_salvage *s, uint64_t bytes,
                         const struct rocks_salvage_sink *sink);

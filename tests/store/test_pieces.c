@@ -232,6 +232,65 @@ TEST(damaged_pieces_fail_their_reads_and_are_reported_and_repaired_as_their_rows
     store_deinit(&s);
 }
 
+static bool is_directory_file(const char *path)
+{
+    SCOPED_BUF contents = {0};
+    FILE *f = fopen(path, "r");
+    contents.size = fread(buf_reserve(&contents, 4096), 1, 4096, f);
+    fclose(f);
+    return contents.size < 4096 && memmem(contents.data, 16, "\xff\xfd", 2);
+}
+
+/* Damages the only data block of the directory's newest file. */
+static void damage_directory(struct store *s)
+{
+    char path[100];
+    int number = 100;
+    do (void)snprintf(path, sizeof path, "%s/%06d.sst", s->dir, --number);
+    while (number && (access(path, F_OK) || !is_directory_file(path)));
+    int fd = open(path, O_RDWR);
+    assert_int_equal(pwrite(fd, "?", 1, 7), 1);
+    close(fd);
+    store_reopen(s);
+}
+
+/* A piece that had stayed would make the marker a divided row. */
+static void expect_no_pieces(struct store *s, struct bytes key)
+{
+    SCOPED_BUF got = {0};
+    ingest(s->engine, &(struct row){key}, 1, (struct engine_source){0});
+    assert_int_equal(engine_get(s->engine, key, true, &got), ENGINE_FOUND);
+    assert_true(got.size < 100);
+}
+
+TEST(a_bad_block_in_the_directory_stops_no_batch_and_costs_no_row)
+{
+    struct store s;
+    struct range_set lost = {0};
+    SCOPED_BUF got = {0};
+    struct row rows[] = {
+        {BYTES("ka"), {1, 5000}}, {BYTES("kb"), {2, 5000}}, {BYTES("kc"), {3, 5000}}};
+    store_init(&s, (struct engine_rocks_options){.row_bytes_max = 1000});
+    ingest(s.engine, &(struct row){rows[1].key, {4, 2000}}, 1, (struct engine_source){0});
+    ingest(s.engine, rows, COUNT_OF(rows), (struct engine_source){0});
+    damage_directory(&s);
+    expect_no_pieces(&s, rows[0].key);
+
+    scrub_all(s.engine, &(struct engine_damage){0});
+    assert_int_equal(world_salvage(s.engine, &lost), 0);
+    assert_int_equal(lost.count, 0);
+    assert_int_equal(
+        s.engine->ops->repair(s.engine, &(struct engine_source){batch_next, &(struct batch){0}}),
+        0);
+    store_reopen(&s);
+    for (size_t i = 1; i < COUNT_OF(rows); i++) {
+        assert_int_equal(engine_get(s.engine, rows[i].key, true, &got), ENGINE_FOUND);
+        assert_int_equal(got.size, 5000);
+        expect_no_pieces(&s, rows[i].key);
+    }
+    store_deinit(&s);
+}
+
 /* RocksDB does not cut the files that it merges within level 0, so one file then has the rows, the
  * directory and the pieces. A compaction without synod's options writes such a file too. */
 static void merge_into_one_file(struct store *s)

@@ -78,8 +78,8 @@ static void store_deinit(struct store *s)
     world_remove_dir(s->dir);
 }
 
-/* Flips a bit at this many thousandths of a file's size. */
-static void flip(struct store *s, size_t file, uint64_t per_mille)
+/* Flips a bit `back` bytes before this many thousandths of a file's size. */
+static void flip_before(struct store *s, size_t file, uint64_t per_mille, off_t back)
 {
     char pattern[100];
     glob_t found;
@@ -89,11 +89,16 @@ static void flip(struct store *s, size_t file, uint64_t per_mille)
     assert_int_equal(glob(pattern, 0, NULL, &found), 0);
     int fd = open(found.gl_pathv[file % found.gl_pathc], O_RDWR);
     assert_int_equal(fstat(fd, &st), 0);
-    off_t at = st.st_size * (off_t)per_mille / 1000;
+    off_t at = st.st_size * (off_t)per_mille / 1000 - back;
     assert_int_equal(pread(fd, &byte, 1, at), 1);
     assert_int_equal(pwrite(fd, &(uint8_t){byte ^ 1}, 1, at), 1);
     close(fd);
     globfree(&found);
+}
+
+static void flip(struct store *s, size_t file, uint64_t per_mille)
+{
+    flip_before(s, file, per_mille, 0);
 }
 
 static void scrub_all(struct store *s)
@@ -354,5 +359,55 @@ TEST(a_snapshot_from_before_a_salvage_still_reads_the_damaged_file)
     assert_int_equal(scan_keys(&s, before, 0, KEYS / 2, false), ENGINE_ABSENT);
     engine_snapshot_free(s.engine, before);
     range_set_deinit(&lost);
+    store_deinit(&s);
+}
+
+/* The last 1,800 bytes have the filter, the index, the properties and the footer. RocksDB reads
+ * more of them when it opens a file in level 0, such as the seventh. */
+TEST(a_store_opens_and_works_with_a_bad_byte_anywhere_in_a_file_s_metadata, CI)
+{
+    uint32_t harmless = 0;
+    for (off_t back = 1; back < 1800; back += 71) {
+        struct store s;
+        struct range_set lost = {0};
+        store_init(&s, 1);
+        size_t file = back % 2 ? 3 : 6;
+        while (s.batch < file) write_batch(&s);
+        write_middle(&s);
+        flip_before(&s, file, 1000, back);
+        reopen(&s);
+        scrub_all(&s);
+        assert_int_equal(world_salvage(s.engine, &lost), 0);
+        harmless += !lost.count;
+        check_ranges(&s, &lost);
+        write_batch(&s);
+        assert_int_equal(s.engine->ops->repair(s.engine, &(struct engine_source){no_rows}), 0);
+        reopen(&s);
+        assert_in_range(check_keys(&s, &lost), 0, KEYS / 3 + 2);
+        range_set_deinit(&lost);
+        store_deinit(&s);
+    }
+    assert_in_range(harmless, 4, 10); /* A bad filter costs no key. */
+}
+
+TEST(a_file_that_cannot_be_opened_fails_its_reads_and_is_kept_until_the_disk_recovers)
+{
+    struct store s;
+    struct range_set lost = {0};
+    SCOPED_BUF got = {0};
+    store_init(&s, 1);
+    write_middle(&s);
+    flip_before(&s, 3, 1000, 300);
+    reopen(&s);
+    assert_true(s.engine->ops->suspects_damage(s.engine));
+    assert_int_equal(engine_get(s.engine, key_of(&s, KEYS / 2), true, &got), ENGINE_E_IO);
+    assert_int_equal(scan_keys(&s, NULL, 0, KEYS / 2, false), ENGINE_E_IO);
+    assert_int_equal(scan_keys(&s, NULL, 0, KEYS / 3, false), ENGINE_ABSENT);
+    for (int i = 0; i < 8; i++) write_batch(&s); /* RocksDB tries to compact level 0. */
+    flip_before(&s, 3, 1000, 300);
+    assert_int_equal(world_salvage(s.engine, &lost), -ESTALE);
+    reopen(&s);
+    assert_int_equal(world_salvage(s.engine, &lost), -ENOENT);
+    assert_int_equal(check_keys(&s, &lost), 0);
     store_deinit(&s);
 }

@@ -163,6 +163,13 @@ static void salvage_done(void *ctx)
     struct node *n = s->node;
     finish(s);
     if (s->result > 0) return;
+    if (s->result == -ESTALE) {
+        node_log_event(n, LOG_LEVEL_WARN, "disk",
+                       "this node is restarting to open a damaged file of its storage engine "
+                       "again; check the disk");
+        n->storage.restart_requested = true;
+        return;
+    }
     s->has_unlocated_damage = false;
     s->salvage_at = n->now + s->salvage_pause;
     s->salvage_pause = u64_min(2 * s->salvage_pause, PAUSE_MAX);

@@ -1,0 +1,70 @@
+#include "store/rocks_stand_in.hh"
+
+#include <rocksdb/env.h>
+#include <rocksdb/sst_file_writer.h>
+
+#include <cstring>
+
+using rocksdb::IOStatus;
+
+namespace
+{
+
+const size_t FOOTER_BYTES = 53;
+
+/* RocksDB reads the footer at the size that the manifest records. Every read that reaches the end
+ * of the contents therefore ends with the footer. */
+class StandIn : public rocksdb::FSRandomAccessFile
+{
+  public:
+    explicit StandIn(const std::string &sst) : contents(sst)
+    {
+    }
+    IOStatus Read(uint64_t at, size_t size, const rocksdb::IOOptions &, rocksdb::Slice *result,
+                  char *scratch, rocksdb::IODebugContext *) const override
+    {
+        memset(scratch, 0, size);
+        if (at < contents.size()) contents.copy(scratch, size, at);
+        if (at + size > contents.size() && size >= FOOTER_BYTES)
+            contents.copy(scratch + size - FOOTER_BYTES, FOOTER_BYTES,
+                          contents.size() - FOOTER_BYTES);
+        *result = rocksdb::Slice(scratch, size);
+        return IOStatus::OK();
+    }
+    /* RocksDB would otherwise read ahead itself, beyond the end of the file. */
+    IOStatus Prefetch(uint64_t, size_t, const rocksdb::IOOptions &,
+                      rocksdb::IODebugContext *) override
+    {
+        return IOStatus::OK();
+    }
+
+  private:
+    const std::string &contents;
+};
+
+} /* namespace */
+
+/* Each stand-in is written anew, because RocksDB identifies a file by its writer's random id. */
+void StandInFileSystem::replace(const std::string &file)
+{
+    std::unique_ptr<rocksdb::Env> memory(rocksdb::NewMemEnv(rocksdb::Env::Default()));
+    rocksdb::Options options;
+    options.env = memory.get();
+    rocksdb::SstFileWriter writer(rocksdb::EnvOptions(), options);
+    std::string sst;
+    if (!writer.Open("/sst").ok() || !writer.Put(std::string(8, '\xff'), "").ok() ||
+        !writer.Finish().ok() || !rocksdb::ReadFileToString(options.env, "/sst", &sst).ok())
+        return;
+    sst[0] ^= 1;
+    contents[file] = sst;
+}
+
+IOStatus StandInFileSystem::NewRandomAccessFile(const std::string &f, const rocksdb::FileOptions &o,
+                                                std::unique_ptr<rocksdb::FSRandomAccessFile> *r,
+                                                rocksdb::IODebugContext *d)
+{
+    auto found = contents.find(f);
+    if (found == contents.end()) return target()->NewRandomAccessFile(f, o, r, d);
+    r->reset(new StandIn(found->second));
+    return IOStatus::OK();
+}
