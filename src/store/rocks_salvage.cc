@@ -15,6 +15,7 @@ namespace
 
 /* The search for the end of an unreadable range tries prefixes of up to this size. */
 const size_t PREFIX_BYTES_MAX = 24;
+const uint64_t ISLAND_PROBES = 32;
 const uint64_t ROW_COST_BYTES = 64;
 
 using Identity = std::pair<string, uint64_t>;
@@ -48,16 +49,16 @@ class Readers
     std::unique_ptr<rocksdb::Iterator> with, without;
 
     Readers(rocksdb::DB *db, const std::set<Identity> &files, const string &hi)
-        : snapshot(db), bound(hi)
+        : store(db), snapshot(db), bound(hi)
     {
-        rocksdb::ReadOptions read;
         read.ignore_range_deletions = true; /* INV-ROCKS-1 */
         read.fill_cache = false;
         read.snapshot = snapshot.snapshot();
         read.iterate_upper_bound = &bound;
         with.reset(db->NewIterator(read));
-        skip_files(files, read);
-        without.reset(db->NewIterator(read));
+        rocksdb::ReadOptions skipping = read;
+        skip_files(files, skipping);
+        without.reset(db->NewIterator(skipping));
     }
     ~Readers()
     {
@@ -70,6 +71,8 @@ class Readers
     }
     bool seek(const string &key)
     {
+        /* An iterator that has failed can repeat its error after a seek to an intact block. */
+        if (!with->status().ok()) with.reset(store->NewIterator(read));
         with->Seek(key);
         without->Seek(key);
         return ok();
@@ -78,15 +81,64 @@ class Readers
      * damage, and then steps back to it. */
     string find_readable(const string &from)
     {
-        string found = skip(from);
-        for (with->SeekForPrev(found); with->Valid() && with->key().compare(from) > 0; with->Prev())
-            found = with->key().ToString();
+        string found = step_back(from, skip(from)), tried;
+        /* The skip may have passed readable blocks between two bad ones. */
+        uint64_t bytes = bytes_between(from, found);
+        for (uint64_t i = 1; bytes && i < ISLAND_PROBES; i++) {
+            uint64_t distance = bytes * i / ISLAND_PROBES;
+            string key = next_prefix(
+                highest_key([&](const string &k) { return bytes_between(from, k) <= distance; }));
+            if (key != tried && key > from && key < found && seek(key)) return step_back(from, key);
+            tried = key;
+        }
         return found;
     }
 
   private:
+    rocksdb::DB *store;
     rocksdb::ManagedSnapshot snapshot;
     const Slice bound;
+    rocksdb::ReadOptions read;
+
+    string step_back(const string &from, string found)
+    {
+        for (with->SeekForPrev(found); with->Valid() && with->key().compare(from) > 0; with->Prev())
+            found = with->key().ToString();
+        /* A reverse iterator reads one key ahead, so it misses the first one after the damage. */
+        for (string inside = found, before;; inside = before) {
+            before = highest_key([&](const string &k) { return bytes_between(k, inside) > 0; });
+            string block = next_prefix(before); /* The first in the block of `inside`. */
+            if (block <= from || block >= found || !seek(block)) return found;
+            found = block;
+        }
+    }
+
+    /* Reads only the files' indexes. */
+    uint64_t bytes_between(const string &lo, const string &hi)
+    {
+        rocksdb::Range range(lo, hi);
+        uint64_t bytes = 0;
+        if (lo < hi) store->GetApproximateSizes(&range, 1, &bytes).PermitUncheckedError();
+        return bytes;
+    }
+
+    static string next_prefix(string key)
+    {
+        for (size_t i = key.size(); i-- && !++key[i];) continue;
+        return key;
+    }
+
+    /* Returns the highest prefix that passes a test, which all lower ones must pass too. */
+    template <class Test> static string highest_key(Test passes)
+    {
+        string key(PREFIX_BYTES_MAX, '\0');
+        for (size_t bit = 0; bit < 8 * key.size(); bit++) {
+            string higher = key;
+            higher[bit / 8] = static_cast<char>(key[bit / 8] | 0x80 >> bit % 8);
+            if (passes(higher)) key = higher;
+        }
+        return key;
+    }
 
     /* Doubles the distance from `from` until a seek succeeds. */
     string skip(const string &from)

@@ -144,8 +144,7 @@ TEST(only_the_keys_of_the_bad_blocks_are_lost_and_no_deleted_key_returns)
         if (seed % 2) write_batch(&s);
         assert_int_equal(s.engine->ops->repair(s.engine, &(struct engine_source){no_rows}), 0);
         reopen(&s);
-        /* The keys between two bad blocks may count as unreadable too. */
-        assert_in_range(check_keys(&s, &lost), 1, flips == 1 ? KEYS / 10 : KEYS - 1);
+        assert_in_range(check_keys(&s, &lost), 1, flips * KEYS / 20);
         scrub_all(&s);
         assert_int_equal(world_salvage(s.engine, &lost), -ENOENT);
         range_set_deinit(&lost);
@@ -324,7 +323,7 @@ static void write_middle(struct store *s)
     assert_int_equal(engine_ingest(s->engine, &(struct engine_source){next_middle_write, s}), 0);
 }
 
-TEST(after_a_salvage_only_range_reads_of_the_lost_keys_fail)
+TEST(after_a_salvage_only_range_reads_of_the_lost_keys_fail, CI)
 {
     for (uint64_t per_mille = 0; per_mille < 1000; per_mille += 450) {
         struct store s;
@@ -410,4 +409,28 @@ TEST(a_file_that_cannot_be_opened_fails_its_reads_and_is_kept_until_the_disk_rec
     assert_int_equal(world_salvage(s.engine, &lost), -ENOENT);
     assert_int_equal(check_keys(&s, &lost), 0);
     store_deinit(&s);
+}
+
+/* In a single file, a key fails exactly if it lies in a bad block. */
+TEST(a_salvage_reports_no_key_of_an_intact_block_between_or_after_bad_ones, CI)
+{
+    for (uint64_t seed = 1; seed <= test_rounds(20); seed++) {
+        struct store s = {"/tmp/synod-test-XXXXXX"};
+        struct range_set lost = {0};
+        SCOPED_BUF got = {0};
+        assert_non_null(mkdtemp(s.dir));
+        prng_init(&s.random, seed);
+        reopen(&s);
+        write_batch(&s);
+        uint64_t first = prng_below(&s.random, 600);
+        flip(&s, 0, first), flip(&s, 0, first + 50 + prng_below(&s.random, 200));
+        reopen(&s);
+        scrub_all(&s);
+        assert_int_equal(world_salvage(s.engine, &lost), 0);
+        for (uint32_t i = 0; i < KEYS; i++)
+            if (s.version[i] && range_set_covers(&lost, key_of(&s, i)))
+                assert_int_equal(engine_get(s.engine, key_of(&s, i), true, &got), ENGINE_E_IO);
+        range_set_deinit(&lost);
+        store_deinit(&s);
+    }
 }
