@@ -501,6 +501,29 @@ TEST(a_node_uploads_the_log_of_a_replica_that_has_moved_away)
     stop(&t);
 }
 
+/* Each node gets two new replicas. One restart interrupts a move, and one follows the last. */
+TEST(the_log_survives_if_the_only_replica_moves_away_and_returns_during_an_outage)
+{
+    struct fixture t;
+    start(&t, 3, 1, 1);
+    set_reachable(&t, false);
+    for (uint32_t i = 0; i < 4; i++) {
+        write_keys(&t, 20);
+        command(&t, i % 2 ? "SYNOD GROUP MOVE 0 2 1" : "SYNOD GROUP MOVE 0 1 2");
+        if (i == 2) AWAIT(&t, backup_of(t.c.member[1].node)->logs.former.count == 2);
+        if (i == 2) cluster_kill(&t.c, 1), cluster_start(&t.c, 1);
+        AWAIT(&t, !group_of(t.c.member[i % 2].node, 0)->replica);
+        cluster_run(&t.c, 1000);
+    }
+    for (uint32_t i = 0; i < 3; i++) cluster_kill(&t.c, i);
+    boot(&t);
+    write_keys(&t, 20);
+    set_reachable(&t, true);
+    expect_continuous(&t);
+    for (uint32_t i = 0; i < 2; i++) AWAIT(&t, !backup_of(t.c.member[i].node)->logs.former.count);
+    stop(&t);
+}
+
 TEST(the_unshipped_log_survives_a_restart_of_all_nodes)
 {
     struct fixture t;

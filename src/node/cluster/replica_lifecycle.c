@@ -233,7 +233,7 @@ void replica_on_create(struct peer *p, struct bytes payload)
         return;
     }
     /* The leader sends CREATE again, and the old log is durably gone by then. */
-    if (range_is_taken(n, &w) || log_hooks_drop_log(g)) return;
+    if (range_is_taken(n, &w) || log_hooks_drop_log(g, true)) return;
     struct replica_creation *b = mem_zalloc(sizeof *b);
     b->group = g;
     buf_append_bytes(&b->config, w.config);
@@ -292,7 +292,7 @@ void replica_on_split_child(void *ctx, struct shard *s, const struct shard_recor
     node_begin_event(n);
     struct group *g = group_get_or_create(n, child->group);
     if (g->px || g->lifecycle.pending || child->replica <= g->lifecycle.tombstone) return;
-    (void)log_hooks_drop_log(g);
+    (void)log_hooks_drop_log(g, false);
     /* the parent's configuration predates this replica, or the child was merged away long ago */
     if (!has_replica(child->config, child->replica) || group_newest_successor(n, g->id)) {
         g->replica = child->replica;

@@ -44,9 +44,9 @@ bool log_hooks_keeps_log(const struct node *n, uint32_t group)
     return false;
 }
 
-bool log_hooks_drop_log(struct group *g)
+bool log_hooks_drop_log(struct group *g, bool may_wait)
 {
     FEATURE_FOR_EACH (g->node, f)
-        if (f->log && f->log->drop_log) return f->log->drop_log(g);
+        if (f->log && f->log->drop_log) return f->log->drop_log(g, may_wait);
     return false;
 }

@@ -29,9 +29,9 @@ struct log_hooks {
     void (*recovered)(struct node *n, const struct wal_record *r);
     /* Called afterwards for each log without a replica. Returns true if the log must stay. */
     bool (*keeps_log)(const struct node *n, uint32_t group);
-    /* Drops a former replica's log, to make way for a new replica. Returns false if there was
-     * none. */
-    bool (*drop_log)(struct group *g);
+    /* Drops a former replica's log, to make way for a new replica. With `may_wait`, the feature
+     * may first save it, and the caller must call again. Returns false if there was none. */
+    bool (*drop_log)(struct group *g, bool may_wait);
 };
 
 /* The core calls the hooks of all features through these functions. */
@@ -41,6 +41,6 @@ void log_hooks_replica_stopping(struct group *g);
 bool log_hooks_save_log(const struct group *g);
 void log_hooks_recovered(struct node *n, const struct wal_record *r);
 bool log_hooks_keeps_log(const struct node *n, uint32_t group);
-bool log_hooks_drop_log(struct group *g);
+bool log_hooks_drop_log(struct group *g, bool may_wait);
 
 #endif

@@ -78,7 +78,7 @@ void backup_keep_log(struct group *g);
 bool backup_save_log(const struct group *g);
 void backup_restore_log(struct node *n, const struct wal_record *r);
 bool backup_keeps_log(const struct node *n, uint32_t group);
-bool backup_drop_log(struct group *g);
+bool backup_drop_log(struct group *g, bool may_wait);
 
 struct archive_tickets backup_archive_tickets(struct node *n); /* a hook of struct feature */
 

@@ -33,11 +33,22 @@ struct store_probe {
     struct object_error error;
 };
 
+/* A former replica's log that is being copied to an alias (logs.c). */
+struct log_copy {
+    uint32_t alias; /* 0 if there is no such log */
+    uint16_t replica;
+    bool is_reading, is_described;
+    struct log_offer log;
+    struct wal_read read;
+    uint64_t lsn; /* of the last record that was appended */
+};
+
 struct backup_logs {
+    struct log_copy copy;
     struct buf cursors;  /* struct log_cursor, from the last poll that had any */
     struct map oldest;   /* group id -> its cursor with the lowest position */
-    struct map former;   /* group id -> struct log_offer, for a replica that has stopped */
-    struct map unusable; /* group id -> uint64_t: no position up to this one can be uploaded */
+    struct map former;   /* id in the WAL -> struct log_offer, for a replica that has stopped */
+    struct map unusable; /* id in the WAL -> uint64_t: no position up to it can be uploaded */
     uint64_t full_since; /* when the disk became nearly full; 0 if it is not */
     /* For the simulator: a nearly full disk has ended the retention of entries not yet archived. */
     bool released_for_space;
@@ -170,12 +181,15 @@ void logs_set_cursors(struct backup *b, struct buf *take_cursors);
 void logs_watch_disk(struct backup *b);
 /* Drops the logs of former replicas that are uploaded or exceed the limit. */
 void logs_release_former(struct backup *b);
-/* Describes the group's log on this node. Returns false if there is none. */
-bool logs_find(const struct backup *b, uint32_t group, struct log_offer *out);
+/* Describes the log with this id in the WAL. Returns false if there is none. */
+bool logs_describe(const struct backup *b, uint32_t id, struct log_offer *out);
+/* Finds a log that has the entry after the cursor, and its id in the WAL. */
+bool logs_find(const struct backup *b, const struct log_cursor *c, uint32_t *id,
+               struct log_offer *out);
 /* Appends a struct log_offer for each log. */
 void logs_list(const struct backup *b, struct buf *offers);
-/* Stops offering the group's entries up to `position`. */
-void logs_mark_unusable(struct backup *b, uint32_t group, uint64_t position);
+/* Stops offering a log's entries up to `position`. */
+void logs_mark_unusable(struct backup *b, uint32_t id, uint64_t position);
 
 /* ---- tails.c ---- */
 

@@ -3,14 +3,20 @@
  * Every replica with data keeps the entries that the archive lacks, so any of them can upload
  * those. A log outlives a replica that is moved or merged away, which is why neither has to wait
  * for the store. Once the replica is gone, a last entry in the WAL describes the log, so that a
- * restart finds it. */
+ * restart finds it.
+ *
+ * The WAL has one log for each id. Before the node gets a new replica of the same group, it
+ * therefore copies such a log to an *alias*, an id that no group has. */
 #include "node/features/backup/internal.h"
 
 #include "base/hash.h"
 #include "base/mem.h"
 
 /* Uploads count as stopped after this long, and a nearly full disk waits this long for them. */
-#define FULL_DISK_WAIT_MS 5000
+#define FULL_DISK_WAIT_MS       5000
+#define ALIAS_FIRST             ((uint32_t)RING_GROUP_ID_MAX + 1)
+#define COPY_BYTES              (1u << 20) /* for each write of the WAL */
+#define CLUSTER_VERSION_ALIASES 27
 
 static void free_values(struct map *m)
 {
@@ -42,20 +48,38 @@ static bool describe_replica(const struct group *g, struct log_offer *out)
     return true;
 }
 
-bool logs_find(const struct backup *b, uint32_t group, struct log_offer *out)
+bool logs_describe(const struct backup *b, uint32_t id, struct log_offer *out)
 {
-    const struct log_offer *former = map_get(&b->logs.former, group);
-    const struct group *g = group_find(b->node, group);
+    const struct log_offer *former = map_get(&b->logs.former, id);
+    const struct group *g = group_find(b->node, id);
     if (former)
         *out = *former;
     else if (!g || !describe_replica(g, out))
         return false;
-    uint64_t first = wal_first(b->node->wal, group), after_end = out->end.entry.position + 1;
-    const uint64_t *unusable = map_get(&b->logs.unusable, group);
+    uint64_t first = wal_first(b->node->wal, id), after_end = out->end.entry.position + 1;
+    const uint64_t *unusable = map_get(&b->logs.unusable, id);
     if (!first) first = after_end;
     if (first > out->first) out->first = first;
     if (unusable && *unusable >= out->first) out->first = *unusable + 1;
     return true;
+}
+
+static bool has_entry_after(const struct backup *b, uint32_t id, const struct log_cursor *c,
+                            struct log_offer *out)
+{
+    return logs_describe(b, id, out) && out->end.group == c->group &&
+           out->first <= c->entry.position + 1 && out->end.entry.position > c->entry.position;
+}
+
+bool logs_find(const struct backup *b, const struct log_cursor *c, uint32_t *id,
+               struct log_offer *out)
+{
+    uint64_t key;
+    void *former;
+    if (has_entry_after(b, *id = c->group, c, out)) return true;
+    for (size_t at = 0; map_next(&b->logs.former, &at, &key, &former);)
+        if (has_entry_after(b, *id = (uint32_t)key, c, out)) return true;
+    return false;
 }
 
 void logs_list(const struct backup *b, struct buf *offers)
@@ -65,16 +89,16 @@ void logs_list(const struct backup *b, struct buf *offers)
     uint64_t group;
     void *former;
     for (uint32_t i = 0; i < n->group_count; i++)
-        if (n->group[i]->px && logs_find(b, n->group[i]->id, &offer))
+        if (n->group[i]->px && logs_describe(b, n->group[i]->id, &offer))
             buf_append(offers, &offer, sizeof offer);
     for (size_t at = 0; map_next(&b->logs.former, &at, &group, &former);)
-        if (logs_find(b, (uint32_t)group, &offer)) buf_append(offers, &offer, sizeof offer);
+        if (logs_describe(b, (uint32_t)group, &offer)) buf_append(offers, &offer, sizeof offer);
 }
 
-void logs_mark_unusable(struct backup *b, uint32_t group, uint64_t position)
+void logs_mark_unusable(struct backup *b, uint32_t id, uint64_t position)
 {
-    mem_free(map_remove(&b->logs.unusable, group));
-    map_put(&b->logs.unusable, group, mem_dup(&position, sizeof position));
+    mem_free(map_remove(&b->logs.unusable, id));
+    map_put(&b->logs.unusable, id, mem_dup(&position, sizeof position));
 }
 
 /* ---- retention ---- */
@@ -118,16 +142,16 @@ static uint64_t spare_bytes(const struct backup *b, const struct log_cursor *cur
 
 /* Keeps the cursor's own entry too, so that an upload can check it. A group without a cursor keeps
  * all its entries, because it may be the child of a split that the archive has not reached. */
-static uint64_t position_needed(struct backup *b, uint32_t group, uint64_t last)
+static uint64_t position_needed(struct backup *b, uint32_t id, uint32_t group, uint64_t last)
 {
     const struct node *n = b->node;
     const struct log_cursor *cursor = map_get(&b->logs.oldest, group);
-    uint64_t needed = wal_first(n->wal, group);
+    uint64_t needed = wal_first(n->wal, id);
     if (cursor && cursor->entry.position > needed) needed = cursor->entry.position;
     uint64_t limit = (uint64_t)setting_number(n, SETTING_BACKUP_LOG_LIMIT);
-    needed = first_within(n, group, needed, last, limit);
+    needed = first_within(n, id, needed, last, limit);
     uint64_t spare = spare_bytes(b, cursor);
-    uint64_t kept = spare ? first_within(n, group, needed, last, spare) : UINT64_MAX;
+    uint64_t kept = spare ? first_within(n, id, needed, last, spare) : UINT64_MAX;
     b->logs.released_for_space |= kept > needed && (!cursor || cursor->entry.position < last);
     return kept;
 }
@@ -140,7 +164,7 @@ static bool keeps_logs(const struct node *n)
 uint64_t backup_log_needed(const struct group *g)
 {
     if (!keeps_logs(g->node) || !g->node->wal || !g->shard) return UINT64_MAX;
-    return position_needed(backup_of(g->node), g->id, g->shard->applied);
+    return position_needed(backup_of(g->node), g->id, g->id, g->shard->applied);
 }
 
 void logs_set_cursors(struct backup *b, struct buf *take_cursors)
@@ -179,22 +203,28 @@ bool backup_keeps_log(const struct node *n, uint32_t group)
 
 /* The description is an entry, so the WAL retains it like the log before it. No other entry has
  * ballot 0. It may replace an accepted entry, because the replica will never vote again. */
-bool backup_save_log(const struct group *g)
+static uint64_t append_description(struct node *n, uint32_t id, uint16_t replica,
+                                   const struct log_offer *former)
 {
-    struct node *n = g->node;
     SCOPED_BUF value = {0};
-    if (!backup_keeps_log(n, g->id)) return false;
-    const struct log_offer *former = map_get(&backup_of(n)->logs.former, g->id);
     log_offer_encode(former, &value);
     struct wal_record r = {.type = WAL_ENTRY,
-                           .group = g->id,
-                           .replica = g->lifecycle.tombstone,
+                           .group = id,
+                           .replica = replica,
                            .entry = {.position = former->end.entry.position + 1,
                                      .hash = hash64(buf_bytes(&value), 0),
                                      .size = (uint32_t)value.size,
                                      .kind = PAXOS_DATA},
                            .value = buf_bytes(&value)};
-    backup_of(n)->logs.described_lsn = wal_append(n->wal, &r);
+    return wal_append(n->wal, &r);
+}
+
+bool backup_save_log(const struct group *g)
+{
+    if (!backup_keeps_log(g->node, g->id)) return false;
+    struct backup_logs *l = &backup_of(g->node)->logs;
+    l->described_lsn =
+        append_description(g->node, g->id, g->lifecycle.tombstone, map_get(&l->former, g->id));
     return true;
 }
 
@@ -225,11 +255,87 @@ static void release_former(struct backup *b, uint32_t group)
     if (!is_being_removed(b, group)) wal_drop_group(b->node->wal, group);
 }
 
-bool backup_drop_log(struct group *g)
+static void on_copy_read(void *ctx, struct wal_read *read, const struct wal_record *records,
+                         uint32_t count)
 {
-    if (!backup_keeps_log(g->node, g->id)) return false;
-    backup_of(g->node)->logs.replaced_at = g->node->now;
-    release_former(backup_of(g->node), g->id);
+    struct backup *b = ctx;
+    struct log_copy *c = &b->logs.copy;
+    node_begin_event(b->node);
+    node_schedule_tick(b->node, 0);
+    c->is_reading = false;
+    for (uint32_t i = 0; i < count; i++) {
+        struct wal_record r = records[i];
+        r.group = c->alias;
+        r.replica = c->replica;
+        r.chosen = 0;
+        c->lsn = wal_append(b->node->wal, &r);
+    }
+    read->position += count;
+    if (!count && !read->may_retry) c->log.first = ++read->position;
+}
+
+/* Takes the next step once the previous one is on disk. A restart drops an unfinished copy, because
+ * that has no description. */
+static void continue_copy(struct backup *b)
+{
+    struct log_copy *c = &b->logs.copy;
+    struct node *n = b->node;
+    const struct log_offer *original = map_get(&b->logs.former, c->read.group);
+    if (!c->alias || c->is_reading || wal_synced(n->wal) < c->lsn) return;
+    uint64_t first = wal_first(n->wal, c->read.group);
+    if (c->read.position < first) c->log.first = c->read.position = first;
+    if (!original || !same_entry(original->end.entry, c->log.end.entry)) {
+        wal_drop_group(n->wal, c->alias);
+        c->alias = 0;
+    } else if (c->read.position <= c->read.last) {
+        c->is_reading = true;
+        wal_read(n->wal, &c->read);
+    } else if (!c->is_described) {
+        c->lsn = append_description(n, c->alias, c->replica, &c->log);
+        c->is_described = true;
+    } else {
+        map_put(&b->logs.former, c->alias, mem_dup(&c->log, sizeof c->log));
+        c->alias = 0;
+    }
+}
+
+static void begin_copy(struct backup *b, const struct group *g)
+{
+    struct log_copy *c = &b->logs.copy;
+    *c = (struct log_copy){ALIAS_FIRST, g->lifecycle.tombstone};
+    while (wal_has_group(b->node->wal, c->alias)) c->alias++;
+    (void)logs_describe(b, g->id, &c->log);
+    c->read = (struct wal_read){g->id,      c->log.first,         c->log.end.entry.position,
+                                COPY_BYTES, .done = on_copy_read, .ctx = b};
+    continue_copy(b);
+}
+
+static bool has_alias(const struct backup_logs *l, uint32_t group)
+{
+    const struct log_offer *original = map_get(&l->former, group);
+    uint64_t id;
+    void *value;
+    for (size_t at = 0; map_next(&l->former, &at, &id, &value);) {
+        const struct log_cursor *end = &((const struct log_offer *)value)->end;
+        if (id != group && end->group == group && same_entry(end->entry, original->end.entry))
+            return true;
+    }
+    return false;
+}
+
+bool backup_drop_log(struct group *g, bool may_wait)
+{
+    struct node *n = g->node;
+    struct backup *b = backup_of(n);
+    if (!backup_keeps_log(n, g->id)) return false;
+    bool is_copied = has_alias(&b->logs, g->id);
+    if (!is_copied && may_wait && !n->wal_status.full &&
+        n->ring.cluster_version >= CLUSTER_VERSION_ALIASES) {
+        if (!b->logs.copy.alias) begin_copy(b, g);
+        return true;
+    }
+    if (!is_copied) b->logs.replaced_at = n->now;
+    release_former(b, g->id);
     return true;
 }
 
@@ -249,7 +355,8 @@ void logs_release_former(struct backup *b)
     void *value;
     for (size_t at = 0; map_next(&b->logs.former, &at, &group, &value);) {
         const struct log_offer *former = value;
-        uint64_t needed = position_needed(b, (uint32_t)group, former->end.entry.position);
+        uint64_t needed =
+            position_needed(b, (uint32_t)group, former->end.group, former->end.entry.position);
         if (needed > former->end.entry.position || is_archived(&b->logs, &former->end))
             buf_u32(&released, (uint32_t)group);
         else if (!is_being_removed(b, (uint32_t)group))
@@ -257,4 +364,5 @@ void logs_release_former(struct backup *b)
     }
     for (struct reader r = reader_of(buf_bytes(&released)); reader_remaining(&r);)
         release_former(b, reader_u32(&r));
+    continue_copy(b);
 }

@@ -132,7 +132,7 @@ static bool prepare(struct base_shipment *s)
     struct log_offer log;
     struct shard_record flushed;
     struct reader counts;
-    if (!logs_find(b, s->wanted.group, &log) || !log.has_rows || n->now > s->flush_deadline)
+    if (!logs_describe(b, s->wanted.group, &log) || !log.has_rows || n->now > s->flush_deadline)
         return false;
     struct group *g = group_of(n, s->wanted.group);
     struct shard *shard = g->shard;

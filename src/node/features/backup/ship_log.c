@@ -133,7 +133,7 @@ static bool give_up(struct log_shipment *s, uint64_t position, const char *reaso
              "group %u: this node cannot upload position %llu to the backup, because %s; another "
              "replica or a new full backup takes over",
              s->task.from.group, (unsigned long long)position, reason);
-    logs_mark_unusable(b, s->task.from.group, position);
+    logs_mark_unusable(b, s->read.group, position);
     return false;
 }
 
@@ -191,8 +191,8 @@ static void on_read(void *ctx, struct wal_read *read, const struct wal_record *r
     node_begin_event(b->node);
     io_set_activity(b->node->io, "reading the log for the backup", read->group);
     /* The replica may have been replaced, or its log truncated, during the read. */
-    bool goes_on = logs_find(b, read->group, &log) && log.first <= read->position &&
-                   log.end.entry.position >= read->last;
+    bool goes_on = logs_describe(b, read->group, &log) && log.end.group == s->task.from.group &&
+                   log.first <= read->position && log.end.entry.position >= read->last;
     if (goes_on && !count) goes_on = give_up(s, read->position, "its WAL lacks the entry");
     for (uint32_t i = 0; i < count && goes_on; i++) goes_on = take_entry(s, &records[i]);
     read->position += count;
@@ -219,19 +219,18 @@ static void open_task(struct log_shipment *s, const struct log_task *task)
 {
     uint64_t position = task->from.entry.position;
     struct log_offer log;
-    if (!logs_find(s->upload.backup, task->from.group, &log) || log.first > position + 1 ||
-        log.end.entry.position <= position)
-        return;
+    uint32_t id;
+    if (!logs_find(s->upload.backup, &task->from, &id, &log)) return;
     s->task = *task;
     s->end = log.end;
     s->piece = log_piece_at(&task->from);
-    s->is_open = !take_tail(s);
-    s->read = (struct wal_read){.group = task->from.group,
+    s->read = (struct wal_read){.group = id,
                                 .position = log.first > position ? log.first : position,
                                 .last = log.end.entry.position,
                                 .bytes_max = READ_BYTES,
                                 .done = on_read,
                                 .ctx = s};
+    s->is_open = !take_tail(s);
 }
 
 /* ---- objects ---- */
