@@ -296,7 +296,7 @@ _synod_lookup() {
     'synod recover --backup-id') words_='' ;;
     'synod recover --backup-until') words_='' ;;
     'synod repair') words_='' ;;
-    'synod repair --') words_='--help --from --backup-id --cluster-id --s3-region --s3-profile --s3-endpoint --trust-unsigned-until --encryption-key-file --encryption-key-command --at' ;;
+    'synod repair --') words_='--help --from --backup-id --cluster-id --s3-region --s3-profile --s3-endpoint --trust-unsigned-until --encryption-key-file --encryption-key-command --accept-loss --yes --at' ;;
     'synod repair --from') words_='' ;;
     'synod repair --backup-id') words_='' ;;
     'synod repair --cluster-id') words_='' ;;

@@ -10,6 +10,7 @@
 #include "cli/progress.h"
 #include "cli/request.h"
 #include "crypto/keyring.h"
+#include "ext/recover/accept_loss.h"
 #include "redis/protocol/info_text.h"
 #include "shard/range_diff.h"
 #include "shard/snapshot.h"
@@ -23,7 +24,7 @@
 #define CACHE_BYTES (8u << 20)
 
 static const char usage[] =
-    "usage: synod repair --from TARGET [options]\n\n"
+    "usage: synod repair --from TARGET | --accept-loss [options]\n\n"
     "Fetches from the backup the keys that no replica can read, as `synod doctor` reports them.\n"
     "The cluster keeps serving. The command uses a restore point after the last write to those\n"
     "keys, so no write is lost. A node restarts once to remove its damaged file.\n";
@@ -101,8 +102,8 @@ static int load_rows(struct repair *r, uint64_t ts)
         if (status != EXIT_DONE || is_new_enough) return status;
         if (clock_ms() > began_ms + PATIENCE_MS)
             return cli_fail("the newest restore point is %s, but the lost keys may have changed "
-                            "until %s; make the backup work again, or restore it as a whole with "
-                            "`synod restore`",
+                            "until %s; make the backup work again, or give the keys up with "
+                            "--accept-loss",
                             backup_time_format(r->point_ms, has),
                             backup_time_format(commit_ts_ms(ts), needs));
     }
@@ -221,7 +222,7 @@ static int find_backup_id(struct repair *r, struct client *c)
         if (r->backup_id[strspn(r->backup_id, "0")]) break;
         if (clock_ms() > end_ms)
             return cli_fail("the node knows of no backup; check the line `backup:` of "
-                            "`synod status`, or see docs/how-to/recover.md");
+                            "`synod status`, or give the keys up with --accept-loss");
     }
     if (r->args.backup_id && strcmp(r->args.backup_id, r->backup_id) != 0)
         return cli_fail("--backup-id is not this cluster's current backup; leave it out");
@@ -233,11 +234,20 @@ static int cmd_repair(int argc, char **argv)
 {
     static struct cluster_status o;
     struct repair r = {0};
+    bool accepts_loss = false, yes = false;
     const struct option options[] = {
-        BACKUP_OPTIONS(r.args), KEY_OPTIONS(r.args.keys), ADMIN_OPTION_AT(r.at), {0}};
+        BACKUP_OPTIONS(r.args),
+        KEY_OPTIONS(r.args.keys),
+        {"accept-loss", OPTION_FLAG, &accepts_loss,
+         .help = "Delete them instead, if no backup has them."},
+        {"yes", OPTION_FLAG, &yes, .help = "Do not prompt for confirmation."},
+        ADMIN_OPTION_AT(r.at),
+        {0}};
     int status = options_parse(&(struct options){usage, options}, argc, argv, NULL);
     if (status != EXIT_DONE) return status;
-    if (!r.args.from) return cli_usage(argv[0], "--from is required");
+    if (accepts_loss == !!r.args.from)
+        return cli_usage(argv[0], "either --from or --accept-loss is required");
+    if (accepts_loss) return accept_loss(r.at, yes);
     struct client *c = admin_connect(r.at);
     status = c ? find_backup_id(&r, c) : EXIT_FAILED;
     if (status == EXIT_DONE && !admin_fetch_status(&c, r.at, &o)) status = EXIT_FAILED;

@@ -28,7 +28,7 @@
 #include "ext/search/record.h"
 #include "redis/index/anchor_row.h"
 
-#define ROWS_ANCHOR_SLOTS 1024
+#define ROWS_ANCHOR_SLOTS ANCHOR_BLOCK_SLOTS
 
 static inline uint64_t rows_array_bit(uint8_t field)
 {

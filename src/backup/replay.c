@@ -296,6 +296,9 @@ static bool apply_entry(struct replay *r, struct bytes value)
     struct reader effects = reader_of(entry.effects);
     while ((more = effects_next(&effects, &e)) == 1) {
         if (e.op == EFFECT_CLEAR) clear(r, &e);
+        if (e.op == EFFECT_DISCARD && r->batch && entry_applies_to(r, e.slot) &&
+            !check_ingest(r, replay_batch_discard(r->batch, (struct engine_range){e.key, e.value})))
+            return false;
         if (e.op > EFFECT_TRASH) continue;
         if (!key_is_valid(e.key)) break;
         if (entry_applies_to(r, be16_get(e.key.data))) write_row(r, &e);

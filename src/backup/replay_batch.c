@@ -162,3 +162,10 @@ int replay_batch_flush(struct replay_batch *b)
     batch_begin(b);
     return error;
 }
+
+int replay_batch_discard(struct replay_batch *b, struct engine_range range)
+{
+    int error = replay_batch_flush(b);
+    struct engine_source wipe = {engine_no_rows, NULL, &range, 1};
+    return error ? error : engine_ingest(b->engine, &wipe);
+}

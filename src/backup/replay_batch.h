@@ -15,6 +15,8 @@ void replay_batch_put(struct replay_batch *b, struct bytes key, struct bytes val
 void replay_batch_del(struct replay_batch *b, struct bytes key);
 /* Deletes all rows with this prefix. As in a replica, they must never be written again. */
 void replay_batch_trash(struct replay_batch *b, struct bytes prefix);
+/* Flushes the batch, and then deletes all rows in the range. Returns 0 or a negative errno. */
+int replay_batch_discard(struct replay_batch *b, struct engine_range range);
 /* Deletes all rows of the slot. */
 void replay_batch_wipe(struct replay_batch *b, uint16_t slot);
 /* Deletes the keys of a bit set of databases in the slots [slot_lo, slot_hi), with their elements.

@@ -338,6 +338,8 @@ static void take_effects(struct standby_builder *b, const struct source *s)
         size_t at = (size_t)(r.at - s->effects.data);
         bool repeated = at <= s->repeated_bytes;
         int slot = covered_slot(b, s, &e);
+        if (e.op == EFFECT_DISCARD)
+            fail(b, "the primary has given up unreadable keys; create the standby again");
         if (e.op == EFFECT_CLEAR && repeated) repeat_clear(b, &written, e.dbs);
         if (e.op == EFFECT_CLEAR && !repeated)
             put_clear(b, e.slot > s->slot_lo ? e.slot : s->slot_lo,

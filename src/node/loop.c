@@ -29,14 +29,15 @@
 /* Returns true if other work waits for this group's memtable to be flushed: the child of a split,
  * the record of a seal or a merge, or a pending merge whose data an unflushed wipe would hide.
  * A follower also flushes a wipe while its leader prepares a split or a seal, because clients wait
- * for the flush after that entry. */
+ * for the flush after that entry. Reads of a discarded range fail until its flush. */
 static bool needs_flush(const struct group *g)
 {
     const struct shard *s = g->shard;
     bool prepares = !g->leading && (g->row.split_id || g->row.merging) &&
                     layers_has_wipe(s->layers) && groups_have_room_for_flush(g->node);
     return shard_has_unflushed_child(s) || s->sealed > s->flushed ||
-           (g->row.merge_id && s->wiped > s->flushed) || prepares;
+           layers_is_discarding(s->layers) || (g->row.merge_id && s->wiped > s->flushed) ||
+           prepares;
 }
 
 /* Each module does its due work and schedules its own next tick (group_due). */
@@ -62,6 +63,8 @@ void group_on_timer(struct timer *a)
     repair_tick(g);
     if (!g->shard) return;
     if (needs_flush(g) && group_due(g, g->retention.flush_retry_at)) (void)group_flush(g);
+    if (g->shard->last_of_term && g->shard->applied >= g->shard->last_of_term)
+        group_step(g, &(struct paxos_event){.type = PAXOS_EV_RESIGN});
     group_expire(g);
     txn_recover_tick(g);
     group_freeze_tick(g);

@@ -28,6 +28,13 @@ void effects_trash(struct buf *out, struct bytes prefix)
     buf_blob(out, prefix);
 }
 
+void effects_discard(struct buf *out, struct bytes lo, struct bytes hi)
+{
+    buf_u8(out, EFFECT_DISCARD);
+    buf_blob(out, lo);
+    buf_blob(out, hi);
+}
+
 void effects_clear(struct buf *out, uint16_t slot_lo, uint16_t slot_hi, uint64_t dbs)
 {
     buf_u8(out, EFFECT_CLEAR);
@@ -122,6 +129,18 @@ static bool read_clear(struct reader *r, struct effect *e)
     return e->slot < e->slot_hi && e->slot_hi <= SLOT_COUNT && e->dbs;
 }
 
+static bool read_discard(struct reader *r, struct effect *e)
+{
+    uint8_t end[2];
+    e->key = reader_blob(r);
+    e->value = reader_blob(r);
+    if (r->bad || e->key.size < 2) return false;
+    e->slot = be16_get(e->key.data);
+    be16_put(end, e->slot + 1);
+    return e->slot < SLOT_COUNT && bytes_compare(e->key, e->value) < 0 &&
+           bytes_compare(e->value, bytes_of(end, 2)) <= 0;
+}
+
 int effects_next(struct reader *r, struct effect *e)
 {
     *e = (struct effect){0};
@@ -160,6 +179,7 @@ int effects_next(struct reader *r, struct effect *e)
         e->extra_ms = reader_u16(r);
         break;
     case EFFECT_FOLLOW: e->follow_epoch = reader_u32(r); break;
+    case EFFECT_DISCARD: return read_discard(r, e) ? 1 : -1;
     case EFFECT_MODE: return read_mode(r, e) ? 1 : -1;
     default: return -1;
     }

@@ -19,6 +19,8 @@
  *   NOTE         key blob, value blob     never in a log entry (redis/encoding/change.h)
  *   FOLLOW       epoch:4                  raises the follow epoch (redis/command/follow.h)
  *   MODE         slot:2, epoch:4, objid_max:8, now_ms:8       see struct group_mode
+ *   DISCARD      lo blob, hi blob         deletes the rows of earlier entries in [lo, hi), which
+ *                                         lies in one slot, without reading them
  *
  * Key counts are sent as differences, never as totals. SPLIT, SEAL and MERGE must each be the only
  * effect of their entry. A SPLIT carries the new group's configuration, because a replica may
@@ -44,6 +46,7 @@ enum effect_op {
     EFFECT_FOLLOW = 14,
     EFFECT_CLEAR,
     EFFECT_MODE = 20,
+    EFFECT_DISCARD,
     EFFECT_NOTE = 32
 };
 
@@ -63,7 +66,8 @@ struct effect {
     uint16_t extra_ms;    /* DB_SNAPSHOT: added to the limit of the freeze (txn/freeze.h). */
     int64_t delta, bytes; /* COUNT: the changes in keys and in live bytes. */
     /* The key and value that the effect writes. For a TRASH effect (delete by prefix), `key` is the
-     * prefix. For a group SPLIT, `value` is the new group's membership. */
+     * prefix. For a group SPLIT, `value` is the new group's membership. A DISCARD has its bounds
+     * here. */
     struct bytes key, value;
 };
 
@@ -84,6 +88,7 @@ void effects_put(struct buf *out, struct bytes key, struct bytes value);
 void effects_del(struct buf *out, struct bytes key);
 void effects_note(struct buf *out, struct bytes key, struct bytes value);
 void effects_trash(struct buf *out, struct bytes prefix);
+void effects_discard(struct buf *out, struct bytes lo, struct bytes hi);
 void effects_clear(struct buf *out, uint16_t slot_lo, uint16_t slot_hi, uint64_t dbs);
 void effects_count_change(struct buf *out, struct key_count change);
 void effects_split(struct buf *out, uint32_t group, uint16_t at, struct bytes config);

@@ -112,6 +112,11 @@ bool diff_summarize(struct layers_rows *rows, size_t bytes_max, struct diff_summ
     return result != ENGINE_E_IO;
 }
 
+void diff_summarize_nothing(struct diff_summary *s)
+{
+    run_end(&(struct summarizing){s, .digest = s->seed}, buf_bytes(&s->hi));
+}
+
 /* ---- the answer ---- */
 
 struct answering {

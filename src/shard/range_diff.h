@@ -61,6 +61,8 @@ struct diff_request diff_summary_request(const struct diff_summary *s);
 /* Describes about `bytes_max` of the receiver's rows, and lowers s->hi if there are more. Returns
  * false if a read fails. */
 bool diff_summarize(struct layers_rows *rows, size_t bytes_max, struct diff_summary *s);
+/* Describes the range as empty, so that the answer has all its rows. */
+void diff_summarize_nothing(struct diff_summary *s);
 
 /* Appends the answer to `out`. It ends early after about `bytes_max`. Returns false if a read
  * fails; the answer then ends before the unreadable rows, and may be empty. */

@@ -322,6 +322,7 @@ static bool effects_valid(const struct shard *s, struct reader r, struct effect 
         count++;
         if (e.op <= EFFECT_TRASH && !key_is_ours(s, e.key)) return false;
         if (e.op == EFFECT_CLEAR && (e.slot != s->slot_lo || e.slot_hi != s->slot_hi)) return false;
+        if (e.op == EFFECT_DISCARD && (e.slot < s->slot_lo || e.slot >= s->slot_hi)) return false;
         if (s->sealed && e.op != EFFECT_SEAL) return false;
         if (!effect_needs_own_entry(&e)) continue;
         if (!structural_effect_valid(s, &e)) return false;
@@ -408,6 +409,8 @@ static bool apply_value(struct shard *s, uint64_t position, struct bytes value, 
         if (e.op == EFFECT_MODE) apply_mode(s, position, effect_mode(&e));
         if (s->witness) continue;
         if (!was_pending) write_effect(s, position, &e);
+        if (e.op == EFFECT_DISCARD)
+            layers_discard(s->layers, s->wiped = position, (struct engine_range){e.key, e.value});
         if (holes->count && writes_to(holes, &e)) s->holes_written_ts = s->commit_ts;
         count_effect(s, position, &e, was_pending);
         report_internal_row(s, &e);
@@ -654,7 +657,7 @@ void shard_end_leading(struct shard *s)
     sweep_reset(s);
     s->written_high = s->applied;
     key_counts_drop_pending(&s->key_counts);
-    s->next = s->boundary = s->pending_config = 0;
+    s->next = s->boundary = s->pending_config = s->last_of_term = 0;
     s->follow_epoch.written = 0;
 }
 
@@ -764,7 +767,8 @@ static void batch_add(struct shard *s, struct view *v)
             (e.op == EFFECT_FOLLOW && e.follow_epoch > shard_follow_epoch(s)))
             s->follow_epoch.written = follow_with_unchecked(e.follow_epoch, s->follow_epoch.check);
         if (e.op == EFFECT_DB_SNAPSHOT) s->batch_pins = true;
-        if (effect_needs_own_entry(&e)) s->boundary = s->next;
+        if (effect_needs_own_entry(&e) || e.op == EFFECT_DISCARD) s->boundary = s->next;
+        if (e.op == EFFECT_DISCARD) s->last_of_term = s->next;
     }
     buf_append(&s->batch, copied, (size_t)(r.at - copied));
     s->objects = (uint32_t)(v->objids.next - objid_first(s));
@@ -819,8 +823,8 @@ enum shard_result shard_evaluate(struct shard *s, struct view *v, const struct s
 
     evaluation_begin(s, v, &source, wall_ms, random);
     *pending_position = 0;
-    if (s->sealed && !task->on_sealed) {
-        v->refused = VIEW_SEALED;
+    if (s->last_of_term || (s->sealed && !task->on_sealed)) {
+        v->refused = s->sealed ? VIEW_SEALED : VIEW_RETRY_LATER;
         return SHARD_REFUSED;
     }
     task_run(s, v, task);
@@ -883,7 +887,7 @@ static bool cut_select(struct cut_source *c, struct bytes key)
     if (c->result != SHARD_DONE) return false;
     for (c->last = 0; c->last < c->count; c->last++) {
         struct shard *s = c->cut[c->last].shard;
-        if (!key_is_ours(s, key)) continue;
+        if (!key_is_ours(s, key) || s->last_of_term) continue;
         c->source = (struct source){s, .newest = s->wiped};
         return true;
     }

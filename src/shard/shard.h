@@ -67,9 +67,12 @@ struct shard {
     /* Log position of the entry that sealed the group (stopped its reads and writes) for a merge
      * with its neighbour; 0 if it is not sealed. */
     uint64_t sealed;
-    /* Log position of the last CLEAR that was applied since this replica
-     * was opened. */
+    /* Log position of the last CLEAR or DISCARD that was applied since this replica was opened. */
     uint64_t wiped;
+    /* At the leader: the position of its DISCARD, or 0. It then evaluates nothing more, and
+     * resigns, because its locks, watches and other state in memory may describe the deleted rows.
+     */
+    uint64_t last_of_term;
     bool is_receiving; /* As in shard_record. */
     /* No entry with a later commit timestamp has written to one of the holes (layers_holes). */
     uint64_t holes_written_ts;

@@ -53,6 +53,13 @@ struct engine_source {
     int error;
 };
 
+/* The `next` of a batch that only wipes. */
+static inline bool engine_no_rows(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
+{
+    (void)ctx, (void)key, (void)value, (void)deleted;
+    return false;
+}
+
 struct engine_damage {
     /* A description for log messages, such as "SST file 000123 of the storage engine is damaged".
      * It is empty if there is no damage. */
@@ -178,6 +185,10 @@ struct engine_ops {
      * call after a result below 1 starts again. Blocks.
      */
     int (*salvage)(struct engine *e, struct range_set *unreadable);
+    /* Creates an ascending, blocking iterator that leaves out the files of the last complete
+     * salvage. In their unreadable ranges, it may yield deleted keys and omit others. Ignore its
+     * values. */
+    struct engine_iter *(*salvaged_keys_new)(struct engine *e, struct engine_range range);
     /* Schedules the removal of the files that the last complete salvage covered, together with a
      * batch that puts only replica metadata keys (prefix 0xffff) and wipes the unreadable keys.
      * Both take effect when the engine is next opened, and no ingestion succeeds until then. The

@@ -634,7 +634,8 @@ static enum engine_result rocks_iter_next(struct engine_iter *it, struct bytes *
     size_t bytes;
     if (it->joined.capacity) buf_deinit(&it->joined);
     enum engine_result result = iter_step_in(it, REGION_ROWS, key, value);
-    bool is_marker = result == ENGINE_FOUND && pieces_decode_marker(*value, &bytes);
+    bool is_marker =
+        result == ENGINE_FOUND && !it->ignores_damage && pieces_decode_marker(*value, &bytes);
     return is_marker ? join_row(it, bytes, key, value) : result;
 }
 
@@ -1421,15 +1422,6 @@ static int ingest_dropping(struct engine_rocks *r, struct engine_source *source)
     return error;
 }
 
-static bool no_rows(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
-{
-    (void)ctx;
-    (void)key;
-    (void)value;
-    (void)deleted;
-    return false;
-}
-
 /* Removes as much of the dropped ranges as is possible without a compaction. If the smaller map
  * cannot be stored, the old one remains valid, and the next call tries again. */
 static void purge(void *ctx)
@@ -1440,7 +1432,7 @@ static void purge(void *ctx)
         pthread_rwlock_wrlock(&r->ingest_lock);
         struct rocks_view *next = rocks_views_fork(r->views);
         rocks_views_shrink(r->views, next);
-        (void)ingest_batch(r, &(struct engine_source){.next = no_rows}, next);
+        (void)ingest_batch(r, &(struct engine_source){.next = engine_no_rows}, next);
         (void)rocks_views_release(r->views, next);
         pthread_rwlock_unlock(&r->ingest_lock);
     }
@@ -1861,6 +1853,11 @@ static int rocks_salvage(struct engine *e, struct range_set *unreadable)
     return error;
 }
 
+static struct engine_iter *rocks_salvaged_keys_new(struct engine *e, struct engine_range range)
+{
+    return iter_make_intact(rocks_of(e), range, bypass_hold(rocks_of(e)));
+}
+
 /* Writes the repair plan and blocks further ingestion. The plan contains all system keys, so none
  * may change afterwards. */
 static int rocks_repair(struct engine *e, struct engine_source *source)
@@ -2210,7 +2207,7 @@ static bool repair_finish(struct engine_rocks *r, struct rocks_repair *m, char *
     const uint64_t *file = rocks_repair_files(m, &count);
     while (i < count && !file_is_live(r, file[i])) i++;
     struct engine_source source = *rocks_repair_source(m);
-    struct engine_source wipes = {no_rows, NULL, source.wipe, source.wipe_count};
+    struct engine_source wipes = {engine_no_rows, NULL, source.wipe, source.wipe_count};
     source.wipe_count = 0;
     int failed = i < count ? -EIO : ingest_source(r, &source, true);
     if (!failed && wipes.wipe_count) (void)ingest_source(r, &wipes, true);
@@ -2413,6 +2410,7 @@ static struct engine_rocks *rocks_new(const struct engine_rocks_options *options
         .scrub = rocks_scrub,
         .suspects_damage = rocks_suspects_damage,
         .salvage = rocks_salvage,
+        .salvaged_keys_new = rocks_salvaged_keys_new,
         .repair = rocks_repair,
         .reclaim = rocks_reclaim,
         .erase = rocks_erase,

@@ -38,7 +38,8 @@ struct flush {
     struct parts parts; /* The split-off ranges and the group's own range, sorted by record key. */
     size_t part_at;     /* Index of the next record to yield. */
     struct engine_source source;
-    struct engine_range *wipe; /* The wiped parts and the trashed prefixes. */
+    struct engine_range *wipe;  /* The wiped parts and the trashed prefixes. */
+    struct range_set discarded; /* A copy for the pool thread. */
     struct ranges trash;
     size_t trash_at;
     struct memtable_cursor cursor;
@@ -63,6 +64,7 @@ struct layers {
     struct memtable *immutable;
     struct flush flush;
     struct range_set holes;
+    struct range_set discarded, newly_discarded; /* In both memtables, and in the active one. */
     bool has_fill;      /* layers_fill was called since the active memtable was started. */
     struct buf record;  /* The applied record that the engine holds. */
     struct buf scratch; /* Buffer for a value read from the engine before it is cached. */
@@ -127,7 +129,8 @@ void layers_free(struct layers *s)
     mem_free(s->flush.wipe);
     parts_free(&s->flush.parts);
     parts_free(&s->split_parts);
-    range_set_deinit(&s->holes);
+    range_set_deinit(&s->holes), range_set_deinit(&s->flush.discarded);
+    range_set_deinit(&s->discarded), range_set_deinit(&s->newly_discarded);
     buf_deinit(&s->record);
     buf_deinit(&s->lo);
     buf_deinit(&s->hi);
@@ -188,6 +191,7 @@ static enum engine_result layers_get_engine(struct layers *s, struct bytes key,
                                             enum layers_read_mode mode, struct bytes *value)
 {
     if (s->holes.count && range_set_covers(&s->holes, key)) return ENGINE_E_IO;
+    if (s->discarded.count && range_set_covers(&s->discarded, key)) return ENGINE_E_IO;
     switch (cache_get(s->cache, key, value)) {
     case CACHE_VALUE: return ENGINE_FOUND;
     case CACHE_ABSENT: return ENGINE_ABSENT;
@@ -270,6 +274,7 @@ layers_visit(struct layers *s, struct merge_iter *m, uint64_t upto, bool block,
 {
     ASSERT(m->hi.size > 0);
     enum engine_result at_end = merge_stop_at_hole(m, &s->holes);
+    if (merge_stop_at_hole(m, &s->discarded) == ENGINE_E_IO) at_end = ENGINE_E_IO;
     if (bytes_compare(m->lo, m->hi) >= 0) return at_end;
     merge_add_layers(s, m, upto, block);
     return merge_visit(m, at_end, each, ctx);
@@ -292,6 +297,23 @@ layers_range_applied(struct layers *s, struct bytes lo, struct bytes hi, bool bl
     struct merge_iter m;
     merge_iter_init(&m, lo, hi, false);
     return layers_visit(s, &m, s->applied, block, each, ctx);
+}
+
+enum engine_result
+layers_range_salvaged(struct layers *s, struct engine_range range,
+                      bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx)
+{
+    struct merge_iter m;
+    struct bytes key, value;
+    enum engine_result result;
+    merge_iter_init(&m, range.lo, range.hi, false);
+    merge_iter_add_memtable(&m, s->memtable, ALL_VERSIONS);
+    if (s->immutable) merge_iter_add_memtable(&m, s->immutable, ALL_VERSIONS);
+    merge_iter_add_salvaged(&m, s->engine);
+    while ((result = merge_iter_next(&m, &key, &value)) == ENGINE_FOUND)
+        if (layers_get(s, key, true, &value) == ENGINE_FOUND && !each(ctx, key, value)) break;
+    merge_iter_deinit(&m);
+    return result;
 }
 
 /* ---- pins ---- */
@@ -320,7 +342,7 @@ struct layers_pin *layers_pin_new(struct layers *s)
     p->cleared[0] = p->memtable ? memtable_cleared(p->memtable, p->upto, NULL) : 0;
     p->cleared[1] = p->immutable ? memtable_cleared(p->immutable, p->upto, NULL) : 0;
     p->scheme = s->scheme;
-    range_set_add_all(&p->holes, &s->holes);
+    range_set_add_all(&p->holes, &s->holes), range_set_add_all(&p->holes, &s->discarded);
     p->snap = engine_snapshot_new(s->engine);
     return p;
 }
@@ -686,6 +708,49 @@ void layers_trash(struct layers *s, uint64_t position, struct bytes prefix)
     end_borrowing(s);
 }
 
+/* Appends as blobs the keys of `range` whose newest version has a position in [first, end). */
+static void list_keys(const struct memtable *t, struct engine_range range, uint64_t first,
+                      uint64_t end, struct buf *keys)
+{
+    struct memtable_cursor c;
+    struct bytes key, value;
+    uint64_t position;
+    memtable_seek(t, range.lo, ALL_VERSIONS, &c);
+    while (memtable_next(&c, &key, &value) != MEMTABLE_NONE && bytes_compare(key, range.hi) < 0) {
+        (void)memtable_get(t, key, &value, &position);
+        if (position >= first && position < end) buf_blob(keys, key);
+    }
+}
+
+void layers_discard(struct layers *s, uint64_t position, struct engine_range range)
+{
+    SCOPED_BUF keys = {0};
+    list_keys(s->memtable, range, 0, position, &keys);
+    if (s->immutable) list_keys(s->immutable, range, 0, position, &keys);
+    for (struct reader r = reader_of(buf_bytes(&keys)); reader_remaining(&r);) {
+        struct bytes key = reader_blob(&r), value;
+        uint64_t written;
+        if (memtable_get(s->memtable, key, &value, &written) == MEMTABLE_NONE || written < position)
+            layers_del(s, position, key);
+    }
+    range_set_remove(&s->holes, range);
+    range_set_add(&s->discarded, range), range_set_add(&s->newly_discarded, range);
+}
+
+bool layers_is_discarding(const struct layers *s)
+{
+    return s->discarded.count;
+}
+
+bool layers_has_pending(const struct layers *s, struct engine_range range)
+{
+    SCOPED_BUF keys = {0};
+    uint64_t cleared_at;
+    list_keys(s->memtable, range, s->applied + 1, ALL_VERSIONS, &keys);
+    return keys.size ||
+           (memtable_cleared(s->memtable, ALL_VERSIONS, &cleared_at) && cleared_at > s->applied);
+}
+
 void layers_set_applied(struct layers *s, uint64_t position)
 {
     ASSERT(position >= s->applied);
@@ -864,9 +929,24 @@ static int flush_ingest_clearing(struct layers *s)
     return error;
 }
 
+/* The discarded ranges are wiped first, because the rest of the flush may be unable to read them.
+ * After a crash in between, the log repeats the discard. */
+static int flush_discarded(struct layers *s)
+{
+    const struct range_set *set = &s->flush.discarded;
+    SCOPED_BUF wipe = {0};
+    for (uint32_t i = 0; i < set->count; i++) {
+        struct engine_range range = range_set_at(set, i);
+        buf_append(&wipe, &range, sizeof range);
+    }
+    struct engine_source source = {engine_no_rows, NULL, (const void *)wipe.data, set->count};
+    return set->count ? engine_ingest(s->engine, &source) : 0;
+}
+
 static void flush_run(void *ctx)
 {
     struct layers *s = ctx;
+    if ((s->flush.error = flush_discarded(s))) return;
     s->flush.error = memtable_cleared(s->immutable, ALL_VERSIONS, NULL)
                          ? flush_ingest_clearing(s)
                          : engine_ingest(s->engine, &s->flush.source);
@@ -886,6 +966,11 @@ static void flush_succeeded(struct layers *s)
     memtable_free(s->immutable);
     s->immutable = NULL;
     f->has_fill = false;
+    for (uint32_t i = 0; i < s->discarded.count; i++)
+        cache_invalidate_range(s->cache, range_set_at(&s->discarded, i).lo,
+                               range_set_at(&s->discarded, i).hi);
+    range_set_deinit(&s->discarded);
+    range_set_add_all(&s->discarded, &s->newly_discarded);
     end_borrowing(s);
 }
 
@@ -1006,6 +1091,7 @@ static void layers_freeze(struct layers *s, struct bytes record)
     s->flush.position = s->applied;
     s->flush.has_fill |= s->has_fill;
     s->has_fill = false;
+    range_set_deinit(&s->newly_discarded);
     parts_free(parts);
     *parts = s->split_parts;
     s->split_parts = (struct parts){0};
@@ -1035,6 +1121,8 @@ static void flush_start(struct layers *s)
     ASSERT(!f->running && !memtable_has_pending(s->immutable));
     f->running = true;
     f->part_at = f->trash_at = 0;
+    range_set_deinit(&f->discarded);
+    range_set_add_all(&f->discarded, &s->discarded);
     ranges_add_trash(&f->trash, s->immutable, ALL_VERSIONS);
     ranges_sort(&f->trash);
     f->source = (struct engine_source){.next = flush_next, .ctx = s};
@@ -1081,7 +1169,7 @@ void layers_narrow(struct layers *s, struct bytes at, struct bytes record_key, s
 
 bool layers_has_wipe(const struct layers *s)
 {
-    return hides_older_layers(s->memtable, ALL_VERSIONS) ||
+    return s->discarded.count || hides_older_layers(s->memtable, ALL_VERSIONS) ||
            hides_older_layers(s->immutable, ALL_VERSIONS);
 }
 
@@ -1140,7 +1228,7 @@ enum engine_result layers_each_live(struct layers *s,
 {
     struct ranges trash = {0};
     struct clear_plan plan = {s->scheme};
-    if (s->holes.count || !plan_garbage(s, &plan)) {
+    if (s->holes.count || s->discarded.count || !plan_garbage(s, &plan)) {
         clear_plan_deinit(&plan);
         return ENGINE_E_IO;
     }

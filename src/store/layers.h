@@ -111,6 +111,11 @@ enum engine_result layers_range(struct layers *s, struct bytes lo, struct bytes 
 enum engine_result
 layers_range_applied(struct layers *s, struct bytes lo, struct bytes hi, bool block,
                      bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx);
+/* Like a blocking layers_range, for a range with a hole or with damage. Visits the rows that are
+ * still known and that a point read returns. */
+enum engine_result
+layers_range_salvaged(struct layers *s, struct engine_range range,
+                      bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx);
 /* A request to load keys from disk after a cache miss. A pool thread reads them, so that a later
  * non-blocking read finds them in a cache. The callback `done` then runs on the event loop. The
  * group's store may be freed in the meantime, but the cache and the storage engine may not. The
@@ -169,6 +174,13 @@ void layers_clear(struct layers *s, uint64_t position, uint64_t classes);
  * single memtable record. A later flush deletes them. Until then, the result of reading them is
  * undefined. They must never be written again. */
 void layers_trash(struct layers *s, uint64_t position, struct bytes prefix);
+/* Deletes the rows in `range` that are older than `position`, and closes its holes. Call it when
+ * that position is applied; no later write may be pending. Until the next flush, reads of the range
+ * fail as in a hole, and the layers count as having a wipe. */
+void layers_discard(struct layers *s, uint64_t position, struct engine_range range);
+bool layers_is_discarding(const struct layers *s);
+/* Returns true if a pending write or clear may change the range. */
+bool layers_has_pending(const struct layers *s, struct engine_range range);
 /* Declares all writes up to log position `position` committed and applied, so that they are never
  * discarded. The position must not decrease. */
 void layers_set_applied(struct layers *s, uint64_t position);

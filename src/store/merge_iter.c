@@ -61,6 +61,11 @@ void merge_iter_add_snapshot(struct merge_iter *m, struct engine *e,
     add_iter(m, e, result, iter);
 }
 
+void merge_iter_add_salvaged(struct merge_iter *m, struct engine *e)
+{
+    add_iter(m, e, ENGINE_FOUND, e->ops->salvaged_keys_new(e, (struct engine_range){m->lo, m->hi}));
+}
+
 void merge_iter_deinit(struct merge_iter *m)
 {
     for (unsigned i = 0; i < m->count; i++)

@@ -47,6 +47,8 @@ void merge_iter_add_engine(struct merge_iter *m, struct engine *e, const struct 
  * Ascending iterators only. */
 void merge_iter_add_snapshot(struct merge_iter *m, struct engine *e,
                              const struct engine_snapshot *at);
+/* The same for engine_ops.salvaged_keys_new. */
+void merge_iter_add_salvaged(struct merge_iter *m, struct engine *e);
 /* Yields the next key and value of the merged sources. On ENGINE_FOUND, both are borrowed until the
  * next call. Returns ENGINE_ABSENT at the end, ENGINE_MISS on a cache miss, and ENGINE_E_IO on a
  * disk error. */

@@ -63,7 +63,7 @@ struct engine_iter {
     struct engine_mem *engine;
     struct array *array;
     size_t at, end; /* The next item is `at` when ascending, and `end - 1` when descending. */
-    bool reverse, block;
+    bool reverse, block, skips_damage;
 };
 
 static struct bytes item_key(const struct item *i)
@@ -271,7 +271,7 @@ static enum engine_result mem_get_at(struct engine *e, const struct engine_snaps
 static struct engine_iter *iter_make(struct engine_mem *m, const struct engine_snapshot *at,
                                      struct bytes lo, struct bytes hi, bool reverse, bool block)
 {
-    struct engine_iter *it = mem_alloc(sizeof *it);
+    struct engine_iter *it = mem_zalloc(sizeof *it);
     pthread_mutex_lock(&m->disk->lock);
     struct array *a = at ? at->array : m->disk->array;
     a->refs++;
@@ -303,6 +303,13 @@ static enum engine_result mem_scan_new(struct engine *e, const struct engine_sna
     return ENGINE_FOUND;
 }
 
+static struct engine_iter *mem_salvaged_keys_new(struct engine *e, struct engine_range range)
+{
+    struct engine_iter *it = iter_make(mem_of(e), NULL, range.lo, range.hi, false, true);
+    it->skips_damage = true;
+    return it;
+}
+
 static struct engine_snapshot *mem_snapshot_new(struct engine *e)
 {
     struct engine_mem_disk *d = mem_of(e)->disk;
@@ -326,6 +333,7 @@ static void mem_snapshot_free(struct engine *e, struct engine_snapshot *s)
 static enum engine_result mem_iter_next(struct engine_iter *it, struct bytes *key,
                                         struct bytes *value)
 {
+    while (it->skips_damage && it->at < it->end && it->array->item[it->at]->corrupt) it->at++;
     if (it->at >= it->end) return ENGINE_ABSENT;
     const struct item *i = it->array->item[it->reverse ? it->end - 1 : it->at];
     if (mem_misses(it->engine, item_key(i), it->block)) return ENGINE_MISS;
@@ -619,6 +627,7 @@ struct engine *engine_mem_open(struct engine_mem_disk *d)
         .scrub = mem_scrub,
         .suspects_damage = mem_suspects_damage,
         .salvage = mem_salvage,
+        .salvaged_keys_new = mem_salvaged_keys_new,
         .repair = mem_repair,
         .close = mem_close,
     };

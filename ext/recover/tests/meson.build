@@ -1,4 +1,5 @@
-unit = executable('unit', 'test_recovery.c', link_with: recover_lib, dependencies: remedy_dep)
+unit = executable('unit', 'test_discard.c', 'test_recovery.c', link_with: recover_lib, dependencies: remedy_dep)
+test('recover/test_discard.c', unit, args: 'test_discard.c', kwargs: unit_test)
 test('recover/test_recovery.c', unit, args: 'test_recovery.c', kwargs: unit_test)
 
 test('real/recovery', python3, args: [files('recovery.py'), synod, '--io', 'epoll'], kwargs: real_test)

@@ -9,19 +9,20 @@ import pathlib
 import random
 import shutil
 import sys
+import time
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from advice import remedy
-from harness import expect, main, run, scenario, until
+from harness import expect, has_extension, main, run, scenario, until
 
-KEYS, VALUE_BYTES = 600, 10000
+KEYS, VALUE_BYTES, DOCS = 600, 10000, 50
 
 
 def value(i):
     return random.Random(i).randbytes(VALUE_BYTES)
 
 
-def loaded(env, nodes=3, backup=False):
+def loaded(env, nodes=3, backup=False, indexed=False):
     """Returns a stopped cluster whose keys are all in the engine's files."""
     c = env.cluster(nodes=nodes, groups=1, log_mib=8)
     c.bootstrap_args[0] = "--seeds"
@@ -30,17 +31,21 @@ def loaded(env, nodes=3, backup=False):
     c.up(seconds=60)
     for i in range(KEYS):
         c.execute("SET", f"k:{i}", value(i))
+    if indexed:
+        c.execute("FT.CREATE", "docs", "PREFIX", 1, "{k:100}", "SCHEMA", "n", "NUMERIC")
+        for i in range(DOCS):
+            c.execute("HSET", f"{{k:100}}{i}", "n", i, "text", value(KEYS + i)[:600])
     run([env.synod, "erase", "--wait", "--at", f"{c.nodes[0].host}:{c.nodes[0].port}"], check=True, timeout=200)
     c.kill_all()
     return c
 
 
-def flip(node, key):
+def flip(node, key, offset=5000):
     """Damages the block that has this key's value."""
     hits = 0
     for path in pathlib.Path(node.dir).glob("engine/*.sst"):
         data = bytearray(path.read_bytes())
-        if (at := data.find(value(key)[5000:5032])) >= 0:
+        if (at := data.find(value(key)[offset:offset + 32])) >= 0:
             data[at] ^= 1
             path.write_bytes(data)
             hits += 1
@@ -97,6 +102,8 @@ def fill_from_backup(env, advice, nodes):
     advice.expect(first, "synod repair --from TARGET")
     c.execute("SET", "later", "kept")
 
+    refused = advice.synod("repair", "--accept-loss", "--yes", timeout=200)
+    expect(refused.returncode and "the backup has these keys" in refused.stderr, refused)
     output = advice.synod("repair", "--from", f"{env.dir}/backup", check=True, timeout=200).stdout
     expect("No write was lost" in output, output)
     until(60, "every key is readable", lambda: not unreadable(first))
@@ -117,6 +124,74 @@ def keys_that_no_replica_can_read_come_from_the_backup(env, advice):
 @remedy("keys-lost", tag="slow", real_timers=True)
 def a_single_node_gets_its_unreadable_keys_from_the_backup(env, advice):
     fill_from_backup(env, advice, 1)
+
+
+def give_up(env, advice, nodes):
+    indexed = has_extension("search")
+    c = loaded(env, nodes, indexed=indexed)
+    for n in c.nodes:
+        flip(n, 100)
+        if indexed:
+            flip(n, KEYS + 7, 300)
+        n.start()
+    c.wait_ready()
+    first = c.nodes[0]
+    until(60, "the key fails", lambda: "IOERR" in str(first.do("GET", "k:100")))
+    advice.expect(first, "--accept-loss")
+    lost = unreadable(first)
+    docs = [key for i in range(DOCS * indexed) if first.do("HGET", key := f"{{k:100}}{i}", "n") == b"%d" % i]
+    expect(advice.synod("repair", "--accept-loss", input="no\n", timeout=200).returncode and unreadable(first) == lost)
+
+    output = advice.synod("repair", "--accept-loss", "--yes", check=True, timeout=200).stdout
+    expect(f"Gave up {len(lost) + DOCS * indexed - len(docs)} keys" in output, output, lost, len(docs))
+    expect(is_repaired(c))
+    c.wait_ready()
+    expect([i for i in range(KEYS) if c.execute("GET", f"k:{i}") != (None if i in lost else value(i))] == [])
+    expect(c.execute("DBSIZE") == KEYS - len(lost) + len(docs))
+    if indexed:
+        found = c.execute("FT.SEARCH", "docs", "@n:[0 +inf]", "NOCONTENT", "LIMIT", 0, DOCS)
+        expect(0 < found[0] == len(docs) < DOCS and sorted(found[1:]) == sorted(map(str.encode, docs)), found)
+    advice.synod("erase", "--wait", check=True, timeout=200)
+
+
+@remedy("keys-lost", tag="slow", real_timers=True)
+def a_single_node_without_a_backup_gives_up_exactly_its_unreadable_keys(env, advice):
+    give_up(env, advice, 1)
+
+
+@remedy("keys-lost", tag="slow", real_timers=True)
+def three_replicas_without_a_backup_give_up_exactly_their_unreadable_keys(env, advice):
+    give_up(env, advice, 3)
+
+
+@scenario(limit=300, backends=("epoll",), tag="slow", real_timers=True)
+def a_restore_after_a_loss_lacks_the_same_keys(env):
+    """The tool would refuse, because the backup works. It may also catch up only afterwards."""
+    c = loaded(env, 1, backup=True)
+    flip(c.nodes[0], 100)
+    c.nodes[0].start()
+    c.wait_ready()
+    until(60, "the key fails", lambda: "IOERR" in str(c.nodes[0].do("GET", "k:100")))
+    until(60, "the key is given up", lambda: isinstance(c.nodes[0].do("SYNOD", "DISCARD", "APPLY", 0, 16384), list))
+    until(60, "the file is gone", lambda: is_repaired(c))
+    keys, now_ms = c.execute("DBSIZE"), time.time() * 1000
+    until(60, "the backup has the loss", lambda: info(c.nodes[0], "backup_last_point_ms") > now_ms)
+    output = run([env.synod, "restore", "--from", f"{env.dir}/backup", "--dir", f"{env.dir}/restored"], check=True, timeout=200).stdout
+    expect(keys < KEYS and f"{keys} keys" in output, keys, output)
+
+
+@scenario(limit=300, backends=("epoll",), tag="slow", real_timers=True)
+def a_node_starts_with_bad_properties_in_its_largest_file_and_is_repaired(env):
+    c = loaded(env)
+    path = max(pathlib.Path(c.nodes[0].dir).glob("engine/*.sst"), key=lambda p: p.stat().st_size)
+    data = bytearray(path.read_bytes())
+    data[data.rindex(b"rocksdb.block.based.table.index.type")] ^= 1
+    path.write_bytes(data)
+    for n in c.nodes:
+        n.start()
+    c.wait_ready()
+    until(120, "all damage is repaired", lambda: not path.exists() and is_repaired(c))
+    until(60, "every key is readable", lambda: not unreadable(c.nodes[0]))
 
 
 if __name__ == "__main__":

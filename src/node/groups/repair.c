@@ -47,7 +47,10 @@ struct repair {
     struct range_set unreadable, unchecked, doubted;
     uint64_t unreadable_ts; /* the replica's commit timestamp when `unreadable` was set */
     struct range_set lost, lost_in_pass;
-    struct buf cursor; /* the pass has visited the keys below it */
+    struct range_set unfetched, fetched; /* parts of `unreadable`; see repair_prepare_loss */
+    uint64_t pass_began_at, lost_since;  /* the beginning of this pass, and of the last one */
+    uint64_t scrubbed_wipe;              /* shard->wiped, when the scrub last learned of it */
+    struct buf cursor;                   /* the pass has visited the keys below it */
     struct exchange *exchange;
     uint16_t source;
     uint64_t next_at, read_error_until, backup_until;
@@ -102,8 +105,8 @@ void repair_stop(struct group *g)
     struct repair *r = g->rebuild.repair;
     if (!r) return;
     exchange_end(r);
-    struct range_set *sets[] = {&r->unreadable, &r->unchecked, &r->doubted, &r->lost,
-                                &r->lost_in_pass};
+    struct range_set *sets[] = {&r->unreadable,   &r->unchecked, &r->doubted, &r->lost,
+                                &r->lost_in_pass, &r->unfetched, &r->fetched};
     for (size_t i = 0; i < COUNT_OF(sets); i++) range_set_deinit(sets[i]);
     buf_deinit(&r->cursor);
     mem_free(r);
@@ -182,7 +185,8 @@ void repair_restart(struct group *g)
     continue_at(r, (struct bytes){0});
     struct range_set *sets[] = {&r->unreadable, &r->unchecked, &r->doubted, &r->lost};
     for (size_t i = 0; i < COUNT_OF(sets); i++) shard_clip_ranges(sets[i], g->slot_lo, g->slot_hi);
-    range_set_deinit(&r->lost_in_pass);
+    range_set_deinit(&r->lost_in_pass), range_set_deinit(&r->unfetched);
+    range_set_deinit(&r->fetched);
     if (is_damaged) update_health(r);
 }
 
@@ -276,6 +280,7 @@ static void pass_end(struct repair *r)
     range_set_deinit(&r->lost);
     r->lost = r->lost_in_pass;
     r->lost_in_pass = (struct range_set){0};
+    r->lost_since = r->pass_began_at;
     buf_clear(&r->cursor);
     r->next_at = g->node->now + (repair_lacks_only_lost(g) ? LOST_PAUSE : PASS_PAUSE);
     if (g->rebuild.map_unreadable) group_read_map(g);
@@ -285,7 +290,8 @@ static void pass_end(struct repair *r)
  * sealed replica is never flushed again, so it only checks. */
 static const struct range_set *find_range(const struct repair *r, struct engine_range *out)
 {
-    const struct range_set *sets[] = {&r->unchecked, holes_of(r->group), &r->doubted},
+    const struct range_set *sets[] = {&r->unchecked, holes_of(r->group), &r->doubted,
+                                      &r->unfetched},
                            *found = NULL;
     struct bytes cursor = buf_bytes(&r->cursor);
     for (size_t i = 0; i < (r->group->shard->sealed ? 1 : COUNT_OF(sets)); i++) {
@@ -342,8 +348,9 @@ static void exchange_begin(struct repair *r)
     struct node *n = g->node;
     struct engine_range range = {0};
     const struct range_set *set = find_range(r, &range);
+    if (!r->cursor.size) r->pass_began_at = n->now;
     if (!set) return pass_end(r);
-    bool only_checks = set == &r->unchecked;
+    bool only_checks = set == &r->unchecked, wants_all = set == &r->unfetched;
     if (n->replicas.repair_exchanges >= EXCHANGES_MAX || !(only_checks || may_fetch(g))) {
         r->next_at = n->now + WAIT_PAUSE;
         return;
@@ -352,11 +359,12 @@ static void exchange_begin(struct repair *r)
     n->replicas.repair_exchanges++;
     *x = (struct exchange){n,
                            r,
-                           only_checks ? READY : SUMMARIZING,
+                           only_checks || wants_all ? READY : SUMMARIZING,
                            {buf_copy(range.lo), buf_copy(range.hi), io_random(n->io)},
                            buf_copy(range.hi),
                            g->shard->wiped};
-    if (only_checks) return;
+    if (wants_all) diff_summarize_nothing(&x->summary);
+    if (only_checks || wants_all) return;
     x->bytes_max = r->summary_bytes ? r->summary_bytes : repair_exchange_bytes(n);
     x->rows = layers_rows_new(g->shard->layers);
     replica_read(g, summarize_run, summarize_done, x);
@@ -467,6 +475,8 @@ static void note_progress(struct repair *r, struct bytes end)
     r->summary_bytes = was_complete ? u64_min(2 * last, most) : u64_max(last / 2, most / 16);
     range_set_remove(x->summary.runs.size ? &r->doubted : &r->unchecked, done);
     range_set_remove(&r->lost, done);
+    if (x->summary.runs.size && range_set_covers(&r->unfetched, done.lo))
+        range_set_remove(&r->unfetched, done), range_set_add(&r->fetched, done);
     r->bytes += x->answer.size;
     r->unflushed_bytes += x->answer.size;
     g->node->replicas.applied_bytes += x->answer.size;
@@ -589,6 +599,11 @@ void repair_tick(struct group *g)
     struct repair *r = g->rebuild.repair;
     if (!r || !g->shard) return;
     advance(r);
+    if (r->lost.count && r->scrubbed_wipe < g->shard->wiped &&
+        g->shard->wiped <= g->shard->flushed) {
+        r->scrubbed_wipe = g->shard->wiped; /* The lost keys may be gone. */
+        node_scrub(g->node);
+    }
     bool is_idle = !r->exchange && !r->cursor.size;
     if (layers_has_unflushed_fill(g->shard->layers) && !layers_flushing(g->shard->layers) &&
         (is_idle || r->unflushed_bytes > FLUSH_EXCHANGES * repair_exchange_bytes(g->node))) {
@@ -618,4 +633,38 @@ uint32_t repair_poll_backup(struct node *n, struct buf *out)
         diff_message_encode(&request, out);
     }
     return count;
+}
+
+/* ---- giving up lost keys ---- */
+
+uint64_t repair_lost_ts(const struct group *g)
+{
+    const struct repair *r = g->rebuild.repair;
+    return u64_max(r->unreadable.count ? r->unreadable_ts : 0,
+                   holes_of(g)->count ? g->shard->holes_written_ts : 0);
+}
+
+/* Returns true if a member has connected since the last pass began. */
+static bool has_unasked_member(const struct repair *r)
+{
+    const struct group *g = r->group;
+    for (int i = 0; i < g->config.count; i++) {
+        uint16_t id = g->config.member[i].node;
+        const struct peer *p = node_peer(g->node, id);
+        if (p && node_is_reachable(g->node, id) && p->up_since >= r->lost_since) return true;
+    }
+    return false;
+}
+
+bool repair_prepare_loss(struct group *g, struct range_set *lacking)
+{
+    struct repair *r = g->rebuild.repair;
+    range_set_add_all(lacking, holes_of(g));
+    range_set_remove_all(lacking, &r->lost);
+    bool awaits_rows = lacking->count;
+    range_set_add_all(lacking, holes_of(g)), range_set_add_all(lacking, &r->unreadable);
+    range_set_add_all(&r->unfetched, &r->unreadable);
+    range_set_remove_all(&r->unfetched, &r->lost), range_set_remove_all(&r->unfetched, &r->fetched);
+    return !awaits_rows && !r->unfetched.count && !has_unasked_member(r) &&
+           !layers_is_discarding(g->shard->layers);
 }

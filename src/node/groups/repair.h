@@ -59,6 +59,12 @@ bool repair_check_copies(struct group *g, const struct range_set *unreadable);
 const struct range_set *repair_lost(const struct group *g);
 /* Returns true if the replica lacks keys, and no other replica can read any of them. */
 bool repair_lacks_only_lost(const struct group *g);
+/* Returns the commit timestamp that a restore point must include to supply the lost keys. */
+uint64_t repair_lost_ts(const struct group *g);
+/* Prepares to give up the lost ranges, and must be repeated until it returns true. By then every
+ * reachable replica has been asked for them, and point reads find the rows of the replica's other
+ * unreadable ranges. Adds the keys that the replica cannot scan to `lacking`. */
+bool repair_prepare_loss(struct group *g, struct range_set *lacking);
 /* Fills `out` if the replica is fetching rows. */
 void repair_describe(const struct group *g, struct wire_transfer *out);
 

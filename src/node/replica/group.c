@@ -222,7 +222,8 @@ static void apply(struct group *g, const struct paxos_entry *e, bool valid)
         g->node->hooks.replica->restart_repair(g);
         leader_hooks_reshaped(g);
     }
-    if (leader_hooks_any(g)) group_mark_active(g); /* features may wait for this entry */
+    /* features may wait for this entry, and a DISCARD needs a flush */
+    if (leader_hooks_any(g) || g->shard->wiped == e->position) group_mark_active(g);
     /* a merge; after a split the child's creation updates the routes */
     if (g->slot_hi > slot_hi) n->hooks.replica->slots_changed(n);
     node_mark_replies_ready(n);

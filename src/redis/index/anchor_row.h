@@ -13,6 +13,8 @@
 
 #include "base/buf.h"
 
+#define ANCHOR_BLOCK_SLOTS 1024 /* no anchor spans a multiple of this */
+
 struct index_counts {
     uint64_t documents, words; /* words: the sum of their lengths */
     uint64_t expiring;         /* documents with an expiry time */

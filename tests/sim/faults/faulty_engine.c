@@ -147,6 +147,13 @@ static int faulty_engine_salvage(struct engine *e, struct range_set *unreadable)
     return faulty_engine_of(e)->inner->ops->salvage(faulty_engine_of(e)->inner, unreadable);
 }
 
+static struct engine_iter *faulty_engine_salvaged_keys_new(struct engine *e,
+                                                           struct engine_range range)
+{
+    struct faulty_engine *h = faulty_engine_of(e);
+    return iter_wrap(h, h->inner->ops->salvaged_keys_new(h->inner, range));
+}
+
 static int faulty_engine_repair(struct engine *e, struct engine_source *source)
 {
     struct faulty_engine *h = faulty_engine_of(e);
@@ -212,6 +219,7 @@ static const struct engine_ops faulty_engine_ops = {
     .erase = faulty_engine_erase,
     .scrub = faulty_engine_scrub,
     .salvage = faulty_engine_salvage,
+    .salvaged_keys_new = faulty_engine_salvaged_keys_new,
     .repair = faulty_engine_repair,
 };
 

@@ -84,8 +84,8 @@
       "Wait for the copies, which `synod status` shows. They need another replica that is up. " \
       "Check the node's log and disk.") \
     X(KEYS_LOST, TOLERANCE, OWN, \
-      "Run `synod repair --from TARGET`, which fetches them from the backup. A node that is " \
-      "down may also have them.") \
+      "Start any node that is down. Otherwise run `synod repair --from TARGET`, or without a " \
+      "backup `synod repair --accept-loss`.") \
     X(ZONE_AT_RISK, TOLERANCE, VIEW, \
       "Run nodes in three zones, and run `synod set survive zone`.") \
     X(MOVES_STOPPED, TOLERANCE, VIEW, "Run `synod set moves-max 2`.") \

@@ -1,0 +1,192 @@
+#include "ext/recover/accept_loss.h"
+#include "cli/clock.h"
+#include "cli/commands.h"
+#include "cli/request.h"
+#include "redis/protocol/info_text.h"
+#include "ring/slot.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#define PATIENCE_MS 60000 /* without progress, and for the backup to catch up */
+#define TIMEOUT_MS  30000
+#define POLL_US     100000
+
+struct loss {
+    struct cluster_status status;
+    bool is_planned[SLOT_COUNT + 1], is_reported[SLOT_COUNT];
+    uint64_t keys;
+    int64_t needed_ms; /* An earlier restore point cannot supply any of the keys. */
+    uint64_t progress_ms;
+    char last_error[300];
+};
+
+static void print_name(struct bytes name)
+{
+    for (const uint8_t *c = name.data; c < name.data + name.size; c++)
+        printf(*c >= ' ' && *c <= '~' && *c != '\\' ? "%c" : "\\x%02x", *c);
+}
+
+/* Takes a reply of SYNOD DISCARD (discard_command.c). */
+static void report_step(struct loss *l, const struct client_reply *step)
+{
+    const struct client_reply *item = step->items;
+    bool is_new = false;
+    for (int64_t slot = item[0].integer; slot < item[1].integer; slot++) {
+        is_new |= !l->is_reported[slot];
+        l->is_reported[slot] = true;
+    }
+    if (!is_new) return; /* A change of the leader has undone the first attempt. */
+    uint64_t keys = (uint64_t)item[3].integer + (step->count - 4) / 2;
+    printf("  slots %" PRId64 "-%" PRId64 ": %" PRIu64 " keys, %" PRId64
+           " of them with unreadable names\n",
+           item[0].integer, item[1].integer - 1, keys, item[3].integer);
+    for (size_t i = 4; i + 1 < step->count; i += 2) {
+        printf("    database %" PRId64 ": ", item[i].integer);
+        print_name(item[i + 1].text);
+        putchar('\n');
+    }
+    l->keys += keys;
+    if (!l->needed_ms || item[2].integer < l->needed_ms) l->needed_ms = item[2].integer;
+    l->progress_ms = clock_ms();
+}
+
+static const struct client_reply *call(struct client *c, const char *verb, int first, int end)
+{
+    char number[2][12];
+    (void)snprintf(number[0], sizeof number[0], "%d", first);
+    (void)snprintf(number[1], sizeof number[1], "%d", end);
+    client_append(c, 5,
+                  (struct bytes[]){BYTES("SYNOD"), BYTES("DISCARD"), bytes_str(verb),
+                                   bytes_str(number[0]), bytes_str(number[1])});
+    return client_wait(c);
+}
+
+/* Takes a node's steps in the slots [first, end). Sets *is_busy if some must be repeated. */
+static int take_steps(struct loss *l, struct client *c, const char *verb, int first, int end,
+                      bool *is_busy)
+{
+    const struct client_reply *r;
+    while ((r = call(c, verb, first, end)) && r->type == CLIENT_ARRAY && r->count >= 4) {
+        if (r->items[0].integer < first || r->items[1].integer <= first ||
+            r->items[1].integer > end)
+            return cli_fail("the node's reply is malformed; use the same release as the cluster");
+        report_step(l, r);
+        first = (int)r->items[1].integer;
+    }
+    *is_busy |= !r || r->type == CLIENT_ERROR;
+    if (!r || r->type != CLIENT_ERROR) return EXIT_DONE;
+    if (!bytes_starts_with(r->text, "TRYAGAIN") && !bytes_starts_with(r->text, "LOADING"))
+        return admin_report_error(r);
+    (void)snprintf(l->last_error, sizeof l->last_error, "%.*s", (int)r->text.size,
+                   (const char *)r->text.data);
+    return EXIT_DONE;
+}
+
+static int64_t info_number(struct client *c, const char *section, const char *field)
+{
+    char text[24] = "";
+    client_append(c, 2, (struct bytes[]){BYTES("INFO"), bytes_str(section)});
+    const struct client_reply *info = client_wait(c);
+    if (info && info->type != CLIENT_ERROR) info_text_copy(info->text, field, text, sizeof text);
+    return text[0] ? strtoll(text, NULL, 10) : -1;
+}
+
+/* Takes the steps for the planned slots on one node. Sets *is_damaged unless the node is intact. */
+static int visit_node(struct loss *l, const char *address, const char *verb, bool *is_busy,
+                      bool *is_damaged)
+{
+    char error[256];
+    struct client *c = client_connect(address, TIMEOUT_MS, error, sizeof error);
+    int status = EXIT_DONE;
+    for (int first = 0, end; c && first < SLOT_COUNT && status == EXIT_DONE; first = end + 1) {
+        for (end = first; l->is_planned[end];) end++;
+        if (end > first) status = take_steps(l, c, verb, first, end, is_busy);
+    }
+    *is_busy |= !c;
+    *is_damaged |= !c || info_number(c, "everything", "engine_files_damaged") ||
+                   info_number(c, "everything", "replicas_to_rebuild");
+    client_free(c);
+    return status;
+}
+
+/* A plan is complete after one round without a busy node. The deletion is complete when no node has
+ * any damage left. */
+static int visit_nodes(struct loss *l, bool applies, bool *is_damaged)
+{
+    l->keys = 0;
+    memset(l->is_reported, 0, sizeof l->is_reported);
+    for (l->progress_ms = clock_ms(); clock_ms() < l->progress_ms + PATIENCE_MS; usleep(POLL_US)) {
+        bool is_busy = *is_damaged = false;
+        for (size_t i = 0; i < l->status.node_count; i++) {
+            if (!l->status.node[i].up) continue;
+            int status = visit_node(l, l->status.node[i].address, applies ? "APPLY" : "PLAN",
+                                    &is_busy, is_damaged);
+            if (status != EXIT_DONE) return status;
+        }
+        if (!is_busy && !(applies && *is_damaged)) return EXIT_DONE;
+    }
+    return cli_fail("the repair has made no progress for 60 s (%s); check `synod doctor`, and run "
+                    "this command again",
+                    l->last_error[0] ? l->last_error : "a node is unreachable or still damaged");
+}
+
+/* A working backup has a new enough restore point within seconds. */
+static int check_backup(const struct loss *l, const char *at)
+{
+    struct client *c = admin_connect(at);
+    int64_t point_ms = 0, enabled = c ? info_number(c, "backup", "backup_enabled") : -1;
+    uint64_t end_ms = clock_ms() + PATIENCE_MS;
+    if (enabled > 0) puts("Waiting for up to 60 s for a restore point that has these keys.");
+    for (fflush(stdout); enabled > 0 && point_ms >= 0 && clock_ms() < end_ms; usleep(POLL_US))
+        if ((point_ms = info_number(c, "backup", "backup_last_point_ms")) &&
+            point_ms >= l->needed_ms)
+            break;
+    client_free(c);
+    if (enabled < 0 || point_ms < 0)
+        return cli_fail("cannot read the state of the backup; nothing was changed");
+    if (point_ms && point_ms >= l->needed_ms)
+        return cli_fail("the backup has these keys, so nothing was changed; run "
+                        "`synod repair --from TARGET`");
+    return EXIT_DONE;
+}
+
+static bool confirm(const struct loss *l, bool yes)
+{
+    char line[16] = "";
+    for (size_t i = 0; i < l->status.node_count; i++)
+        if (!l->status.node[i].up && strcmp(l->status.node[i].state, "removed") != 0)
+            printf("Node %" PRId64 " is down. If it has these keys, start it instead.\n",
+                   l->status.node[i].id);
+    if (yes) return true;
+    printf("Type 'yes' to delete %" PRIu64 " keys for good: ", l->keys);
+    fflush(stdout);
+    return fgets(line, sizeof line, stdin) && strcmp(line, "yes\n") == 0;
+}
+
+int accept_loss(const char *at, bool yes)
+{
+    static struct loss l;
+    bool is_damaged = false;
+    struct client *c = admin_connect(at);
+    int status = c && admin_fetch_status(&c, at, &l.status) ? EXIT_DONE : EXIT_FAILED;
+    client_free(c);
+    memset(l.is_planned, true, SLOT_COUNT);
+    if (status == EXIT_DONE) puts("Keys that no replica can read:");
+    if (status == EXIT_DONE) status = visit_nodes(&l, false, &is_damaged);
+    memcpy(l.is_planned, l.is_reported, SLOT_COUNT);
+    bool has_loss = memchr(l.is_planned, true, SLOT_COUNT);
+    if (status == EXIT_DONE && !has_loss && is_damaged)
+        status = cli_fail("a repair is unfinished, but no leader reports lost keys; start the "
+                          "nodes that are down, or remove them, and check `synod doctor`");
+    if (status == EXIT_DONE && has_loss) status = check_backup(&l, at);
+    if (status == EXIT_DONE && has_loss && !confirm(&l, yes))
+        status = cli_fail("the loss was not confirmed; nothing was changed");
+    if (status == EXIT_DONE) puts(has_loss ? "Deleting:" : "  none");
+    if (status == EXIT_DONE && has_loss) status = visit_nodes(&l, true, &is_damaged);
+    if (status == EXIT_DONE && has_loss)
+        printf("Gave up %" PRIu64 " keys. The damaged files are gone.\n", l.keys);
+    status_free(&l.status);
+    return status;
+}
