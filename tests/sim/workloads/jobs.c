@@ -58,6 +58,12 @@ bool job_workload_may_lose(const struct job_workload *k, const struct tracked_jo
            map_get(&s->commit_log->ended_jobs, strtoull(e->id, NULL, 16));
 }
 
+bool job_error_is_removal(struct bytes text)
+{
+    return bytes_starts_with(text, "NOJOB") ||
+           bytes_starts_with(text, "ERR the job's result is no longer stored");
+}
+
 /* ---- expected output keys ---- */
 
 void job_workload_record_output(struct job_workload *k, struct tracked_job *e)
@@ -386,8 +392,7 @@ static bool accepts_error(void *ctx, const struct sim_client *c, struct bytes te
     };
     if (kind == REQ_FORGET && w->job[w->at].submit_unresolved && bytes_starts_with(text, "JOBRUNS"))
         return true; /* A delayed SUBMIT recreated the job after it was forgotten. */
-    if (bytes_starts_with(text, "NOJOB") && w->at < w->jobs &&
-        job_workload_may_lose(k, &w->job[w->at]))
+    if (job_error_is_removal(text) && w->at < w->jobs && job_workload_may_lose(k, &w->job[w->at]))
         return true;
     for (size_t i = 0; i < COUNT_OF(may); i++)
         if (may[i].of == kind && bytes_starts_with(text, may[i].text)) return true;

@@ -393,7 +393,9 @@ void job_client_on_reply(struct job_workload *k, struct job_client *w, struct si
                          struct bytes raw)
 {
     bool good = true;
-    if (w->next != REQ_FORGET && bytes_starts_with(raw, "-NOJOB")) return after_job(w);
+    if (w->next != REQ_FORGET && reply_is_error(raw) &&
+        job_error_is_removal(reply_parse(raw).bytes))
+        return after_job(w);
     switch (w->next) {
     case REQ_CREATE: good = take_created(w, raw); break;
     case REQ_SPLITS: good = take_splits(w, raw); break;

@@ -131,6 +131,8 @@ void job_workload_fail(struct job_workload *k, const char *name, const char *pro
 /* Returns true if the job has ended and an erasure may remove it at once, because wrong clocks can
  * end the minute for which it is kept (G15). */
 bool job_workload_may_lose(const struct job_workload *k, const struct tracked_job *e);
+/* Returns true if the error shows that the job was removed before or during the request. */
+bool job_error_is_removal(struct bytes text);
 /* Returns the most keys that INTO stores in this run. */
 uint32_t job_workload_into_keys_max(const struct sim *s);
 /* For a MapReduce job that writes its result to database keys (INTO), updates from the job's
