@@ -134,6 +134,7 @@ node_sources = files(
   'cluster/peer_tls.c',
   'cluster/placement_driver.c',
   'cluster/reconcile.c',
+  'cluster/relay.c',
   'cluster/replica_lifecycle.c',
   'cluster/restored.c',
   'cluster/seeds.c',

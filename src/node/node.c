@@ -2,6 +2,7 @@
  * hooks. */
 #include "node/loop.h"
 #include "node/cluster/address.h"
+#include "node/cluster/relay.h"
 #include "node/cluster/agreed_options.h"
 #include "node/cluster/reconnect_check.h"
 #include "node/core/event_log.h"
@@ -412,6 +413,7 @@ struct node *node_new(struct io *io, const struct node_config *config, char *err
     if (!identity_open(n, &fresh, error, error_size) || !open_state(n, error, error_size))
         goto fail;
     address_init(n);
+    relay_init(n);
     pubsub_init(n);
     bool has_map =
         n->identity.node && n->cluster.map.known; /* otherwise fetch it from any known node */
@@ -492,6 +494,7 @@ void node_free(struct node *n)
     pubsub_free(n);
     rollback_free(n);
     handshake_free(n);
+    relay_free(n);
     seeds_free(n);
     reconnect_check_free(n);
     address_free(n);

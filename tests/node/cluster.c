@@ -402,6 +402,17 @@ void cluster_resign(struct cluster *c, uint32_t node)
     world_leave(c->w, node);
 }
 
+uint32_t cluster_relayed_connections(struct cluster *c)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < c->nodes; i++)
+        for (uint16_t id = 1; c->member[i].node && id <= c->nodes; id++) {
+            const struct peer *p = node_peer(c->member[i].node, id);
+            count += p && p->out_ready && p->relay;
+        }
+    return count;
+}
+
 void cluster_lose_receipts(struct cluster *c)
 {
     for (uint32_t i = 0; i < c->nodes; i++)

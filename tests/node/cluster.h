@@ -105,6 +105,8 @@ void cluster_prepare_join(struct cluster *c, uint32_t node, uint32_t through, bo
 void cluster_kill(struct cluster *c, uint32_t node);
 /* Blocks or unblocks the node's links to all other nodes, in both directions. */
 void cluster_isolate(struct cluster *c, uint32_t node, bool blocked);
+/* Returns the number of established connections that pass through a third node. */
+uint32_t cluster_relayed_connections(struct cluster *c);
 /* Writes a row directly into the node's storage engine, bypassing the node. */
 void cluster_put_row(struct cluster *c, uint32_t node, struct bytes key, struct bytes value);
 /* cluster_copy_disk saves a copy of the node's disk. cluster_restore_disk rolls the disk back to

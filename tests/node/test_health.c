@@ -1,6 +1,7 @@
 /* An unhealthy node leads no groups, but still votes. A node is unhealthy if its WAL device is
  * slow or stalled, its disk is full, or it cannot reach a peer that other nodes can reach. */
 #include "cluster.h"
+#include "node/core/core.h"
 
 /* From node/frontend/frontend.h, whose struct client clashes with that of the harness. */
 void metrics_put(struct node *n, struct buf *out);
@@ -120,6 +121,95 @@ TEST(the_fully_connected_node_leads_all_groups_during_a_partial_partition)
     cluster_deinit(&c);
 }
 
+static void expect_transactions_through_every_node(struct cluster *c)
+{
+    for (uint32_t n = 0; n < c->nodes; n++) {
+        if (!c->member[n].node) continue;
+        uint64_t began = world_now(c->w);
+        struct client *k = client_open(c, n);
+        client_check(k, "FLUSHALL", "+OK\r\n");
+        transfer(k, "*4\r\n:1\r\n:1\r\n:1\r\n:1\r\n");
+        assert_true(world_now(c->w) - began < 1000000000ull);
+    }
+}
+
+TEST(transactions_commit_although_no_node_reaches_all_others, CI)
+{
+    struct cluster c;
+    cluster_prepare(&c, 4, GROUPS, 3);
+    for (uint32_t n = 0; n < 4; n++) {
+        c.member[n].config.secret = BYTES("a secret of sufficient length");
+        cluster_start(&c, n);
+    }
+    cluster_settle(&c);
+    await_spread(&c);
+    block(&c, 0, 1, true);
+    block(&c, 2, 3, true);
+    cluster_run(&c, 4000);
+    expect_transactions_through_every_node(&c);
+    assert_int_equal(cluster_relayed_connections(&c), 4);
+    expect_verdict(&c, "degraded", "partitioned");
+    block(&c, 0, 1, false);
+    block(&c, 2, 3, false);
+    cluster_run(&c, 3000);
+    assert_int_equal(cluster_relayed_connections(&c), 0);
+    expect_transactions_through_every_node(&c);
+    cluster_deinit(&c);
+}
+
+TEST(relays_form_a_chain_if_the_nodes_are_connected_in_a_line, CI)
+{
+    struct cluster c;
+    cluster_init(&c, 4, GROUPS, 3);
+    await_spread(&c);
+    block(&c, 0, 2, true);
+    block(&c, 0, 3, true);
+    block(&c, 1, 3, true);
+    cluster_run(&c, 8000);
+    expect_transactions_through_every_node(&c);
+    assert_int_equal(cluster_relayed_connections(&c), 6);
+    cluster_deinit(&c);
+}
+
+TEST(a_relay_passes_on_large_values_and_is_replaced_when_it_dies, CI)
+{
+    struct cluster c;
+    SCOPED_BUF reply = {0};
+    cluster_init(&c, 5, GROUPS, 5);
+    await_spread(&c);
+    block(&c, 0, 1, true);
+    block(&c, 2, 3, true);
+    block(&c, 2, 4, true);
+    block(&c, 3, 4, true);
+    cluster_run(&c, 4000);
+    struct client *k = client_open(&c, 2);
+    for (int i = 0; i < 16; i++) client_sendf(k, FILL_STRING "k%d 600000", i);
+    for (int i = 0; i < 16; i++) client_expect(k, ":600000\r\n");
+    for (int i = 0; i < 16; i++) client_sendf(k, "GET k%d", i);
+    for (int i = 0; i < 16; i++) assert_int_equal(client_reply(k, &reply).size, 600011);
+    cluster_kill(&c, 0);
+    cluster_run(&c, 6000);
+    expect_transactions_through_every_node(&c);
+    assert_int_equal(cluster_relayed_connections(&c), 6);
+    cluster_deinit(&c);
+}
+
+TEST(a_node_that_restarts_is_dialled_directly, CI)
+{
+    struct cluster c;
+    cluster_init(&c, 4, 1, 3);
+    for (int round = 0; round < 5; round++) {
+        cluster_kill(&c, 3);
+        cluster_run(&c, 1000 + 170 * (uint64_t)round);
+        cluster_start(&c, 3);
+        for (int i = 0; i < 100; i++) {
+            cluster_run(&c, 20);
+            assert_int_equal(cluster_relayed_connections(&c), 0);
+        }
+    }
+    cluster_deinit(&c);
+}
+
 /* Each remaining node loses one peer, some slightly later than others. */
 TEST(a_crashed_or_isolated_node_makes_no_other_node_count_as_partitioned, CI)
 {
@@ -150,16 +240,16 @@ TEST(a_crashed_or_isolated_node_makes_no_other_node_count_as_partitioned, CI)
 
 /* Two links among four nodes are blocked, so each node reaches exactly two peers. The groups stay
  * available. */
-TEST(no_node_counts_as_partitioned_when_all_reach_equally_many_peers)
+TEST(no_node_gives_up_its_leaderships_when_all_reach_equally_many_peers)
 {
     struct cluster c;
     cluster_init(&c, 4, GROUPS, 3);
     await_spread(&c);
-    struct client *observer = client_open(&c, 0);
     block(&c, 0, 1, true), block(&c, 2, 3, true);
     for (int i = 0; i < 50; i++) {
         cluster_run(&c, 100);
-        assert_false(reports_state(observer, "partitioned"));
+        for (uint32_t n = 0; n < 4; n++)
+            assert_false(c.member[n].node->cluster.health.partitioned.unhealthy);
     }
     cluster_settle(&c);
     cluster_deinit(&c);

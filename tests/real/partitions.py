@@ -186,12 +186,12 @@ def transfer_during_partition(bank, net, pairs, served):
             f"{time.monotonic() - healed:.2f} s until half of {rate:.0f} transfers/s")
 
 
-def run_bank_with_partitions(env, prepare, *cuts):
-    """Runs the bank on three nodes through a series of partitions. prepare(c, victim) arranges the
+def run_bank_with_partitions(env, prepare, *cuts, nodes=3):
+    """Runs the bank through a series of partitions. prepare(c, victim) arranges the
     leaders before each. Each function in `cuts` takes (victim, other nodes) and returns (pairs of
     node numbers to block, nodes that must keep serving).
     """
-    net, c = namespaced_cluster(env, 3, groups=8)
+    net, c = namespaced_cluster(env, nodes, groups=8)
     c.up()
     summaries = []
     with Bank(c) as bank:
@@ -228,6 +228,14 @@ def transfers_stay_atomic_and_continue_while_the_link_between_two_nodes_is_down(
     def cut(victim, rest):
         return apart([victim.number], [rest[0].number]), [victim, *rest]
     run_bank_with_partitions(env, lambda c, _: spread(c), cut, cut)
+
+
+@scenario(limit=120, tag="slow", real_timers=True)
+def transfers_stay_atomic_and_continue_while_no_node_reaches_all_others(env):
+    """The connections of the two broken links pass through relays, with TLS on each hop."""
+    def cut(victim, rest):
+        return apart([victim.number], [rest[0].number]) + apart([rest[1].number], [rest[2].number]), [victim, *rest]
+    run_bank_with_partitions(env, lambda c, _: spread(c), cut, nodes=4)
 
 
 @scenario(limit=180, backends=("epoll",), tag="slow", real_timers=True)

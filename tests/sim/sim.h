@@ -149,7 +149,7 @@ struct sim_options {
     X(index_reads_snapshots) X(index_reads_follow)                                                 \
     /* counters of the checks of deadlines and of progress during faults (checkers/progress.h) */  \
     X(patient_clients) X(late_replies) X(lasting_outage) X(progress) X(progress_during_faults)     \
-    X(progress_through_outage) X(progress_beside_lost_group)                                       \
+    X(progress_through_outage) X(progress_beside_lost_group) X(broken_links) X(outage_in_merge)    \
     /* counters of the check of G36 (checkers/failover.h) */                                       \
     X(replies_recovered) X(writes_resent) X(errors_after_two_faults) X(attachments) X(abstentions) \
     /* counters of the check of G8 (faults/full_disks.c) */                                        \

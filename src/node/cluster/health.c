@@ -7,10 +7,10 @@
  * - Its peers have put it on probation (sickness.h). A node with a slow disk, a bad network or too
  *   little CPU time keeps its leases, and would otherwise slow all clients of its groups. A disk is
  *   slow if its WAL write latency is far above the median that the other nodes report.
- * - It is partitioned from a node that others can reach. Its groups would still work. But a
- *   transaction that also involves a leader on the other side could not finish and would keep its
- *   keys locked. Each node reports how many hosts it can reach. A node that reaches fewer than one
- *   of its reachable peers is partitioned. A node failure lowers the count on all nodes alike.
+ * - It is partitioned from a node that others can reach. Its traffic with that node would need
+ *   a relay (relay.h). Each node reports how many hosts it reaches directly. A node that reaches
+ *   fewer than one of its reachable peers is partitioned. A node failure lowers the count on all
+ *   nodes alike.
  * - Its disk is full. Its groups would reject writes although other nodes have free space.
  *
  * Each condition must persist for a while to be raised. Except for a stall, it must also be absent
@@ -161,7 +161,7 @@ static void check_connectivity(struct node *n)
             if (is_barely_reachable(node_peer(n, i))) excused += hosts_weight(n, i);
             continue;
         }
-        h->reach += hosts_weight(n, i);
+        if (!node_peer(n, i)->relay) h->reach += hosts_weight(n, i);
         if (node_peer(n, i)->report.reach > most) most = node_peer(n, i)->report.reach;
     }
     if (!condition_update(&h->partitioned, h->reach + excused < most, n->now,

@@ -200,6 +200,7 @@ static bool check_peer(struct node *n, uint16_t id, struct stop_verdict *v)
     if (r->disk_full) return fail(v, "the disk of node %u is full", id);
     if (r->reach < n->cluster.health.reach)
         return fail(v, "node %u cannot reach all other nodes", id);
+    if (node_peer(n, id)->relay) return fail(v, "node %u is reachable only through a relay", id);
     if (r->catching_up)
         return fail(v, "node %u has not caught up; its /caught-up gives the reason", id);
     return true;

@@ -8,8 +8,10 @@
 #include "node/cluster/address.h"
 #include "node/cluster/agreed_options.h"
 #include "node/cluster/peer_tls.h"
+#include "node/cluster/relay.h"
 #include "node/cluster/sickness.h"
 #include "node/coordinator/coordinator.h"
+#include "node/core/event_log.h"
 #include "node/core/feature.h"
 #include "node/core/pace.h"
 #include "node/core/rtt.h"
@@ -452,7 +454,7 @@ static void on_heartbeat_reply(struct node *n, struct peer *p, struct bytes payl
     if (!n->lifecycle.active || !wire_get_heartbeat_reply(payload, &lease_reply)) return;
     lease_on_reply(&n->leases, p->id, &lease_reply, io_now(n->io));
     pace_on_echo(p, lease_reply.t_send);
-    sickness_on_echo(p, lease_reply.t_send);
+    if (!p->relay) sickness_on_echo(p, lease_reply.t_send);
 }
 
 static bool on_repair(struct peer *p, struct bytes payload)
@@ -558,6 +560,12 @@ static void warn_of_plaintext(struct node *n, const struct io_conn *c)
              c->peer);
 }
 
+static void out_send_hello(struct peer *p)
+{
+    if (p->relay) relay_put_request(p->out, p->id);
+    peers_send_hello(p->node, p->out, p->id);
+}
+
 /* Handles a frame on a connection that has not identified its node yet. A valid HELLO sets *peer.
  * Returns false if the connection must be closed. */
 static bool on_handshake_frame(struct node *n, struct io_conn *c, uint8_t type,
@@ -574,7 +582,7 @@ static bool on_handshake_frame(struct node *n, struct io_conn *c, uint8_t type,
         return handshake_on_receiver(n, c, payload);
     } else if (auth->state != PEER_AUTH_DONE || type == WIRE_AUTH) {
         peer_auth_step(auth, type, payload, io_conn_out(c));
-        if (auth->state == PEER_AUTH_DONE && dialled) peers_send_hello(n, c, dialled->id);
+        if (auth->state == PEER_AUTH_DONE && dialled) out_send_hello(dialled);
         if (auth->state != PEER_AUTH_FAILED) return true;
         dialled ? peer_warn(dialled, TEXT_SECRET_MISMATCH, dialled->address)
                 : handshake_reject(n, c);
@@ -583,6 +591,10 @@ static bool on_handshake_frame(struct node *n, struct io_conn *c, uint8_t type,
         if (!*peer && handshake_is_held(n, c)) return true;
     } else if (type == WIRE_JOIN && !dialled) {
         join_on_request(n, c, payload);
+        return true;
+    } else if (type == WIRE_RELAY && !dialled) {
+        if (handshake_is_misdirected(n, c) || !relay_on_request(n, c, payload)) return false;
+        handshake_remove(n, c);
         return true;
     } else if (type == WIRE_PROBE && !dialled) {
         address_on_probe(n, wire_probe_run(payload));
@@ -598,7 +610,7 @@ static bool on_handshake_frame(struct node *n, struct io_conn *c, uint8_t type,
 static size_t take_frames(struct node *n, struct io_conn *c, struct bytes in, struct peer **peer)
 {
     size_t done = 0;
-    while (done < in.size && !n->lifecycle.dead) {
+    while (done < in.size && !n->lifecycle.dead && !relay_owns(c)) {
         struct bytes rest = bytes_of(in.data + done, in.size - done), frame, payload;
         struct shared_buf *whole;
         size_t size = next_frame(*peer, c, rest, &frame, &whole);
@@ -642,6 +654,12 @@ static void finish_handshake(struct peer *p)
         ring_on_peer_return(p);
         node_send_state_now(n);
         p->backoff = 0;
+        p->tries_relay = p->relay;
+        if (p->relay)
+            node_log_event(n, LOG_LEVEL_WARN, "network",
+                           "node %u at %s does not answer directly, so node %u relays the "
+                           "connection; check the network",
+                           p->id, p->address, p->relay);
         for (uint32_t i = 0; i < n->group_count; i++) group_signal(n->group[i], WAIT_ANY_REASON);
     }
     bootstrap_if_ready(n);
@@ -783,6 +801,7 @@ static void out_down(struct peer *p)
     p->backoff = p->backoff ? p->backoff * 2 : BACKOFF_FIRST;
     if (p->backoff > BACKOFF_MAX) p->backoff = BACKOFF_MAX;
     p->dial_at = n->now + p->backoff / 2 + io_random(n->io) % (p->backoff / 2);
+    if (p->tries_relay) p->dial_at = n->now;
     request_peer_lost(p);
 }
 
@@ -854,8 +873,8 @@ static void dial(struct peer *p, const char *address)
     }
     io_conn_set_user(p->out, p);
     p->dial_at = n->now + PEER_CONNECT_NS;
-    peer_tls_put_receiver(n, p->out, p->id);
-    if (p->auth.state == PEER_AUTH_DONE) peers_send_hello(n, p->out, p->id);
+    peer_tls_put_receiver(n, p->out, p->relay ? p->relay : p->id);
+    if (p->auth.state == PEER_AUTH_DONE) out_send_hello(p);
 }
 
 static void close_if_overdue(struct peer *p)
@@ -913,16 +932,6 @@ static struct peer *pick_peer_if_isolated(struct node *n)
     NODE_FOR_EACH (n, i)
         if (node_peer(n, i) && io_random(n->io) % ++count == 0) picked = node_peer(n, i);
     return picked;
-}
-
-static const char *address_to_dial(const struct peer *p, const char *announced)
-{
-    const struct peer *other = NULL;
-    const struct node_lanes *own = &p->node->config.lanes;
-    const struct ring_lane *lane = &node_row(p->node, p->id)->lane;
-    bool is_local =
-        lane->host == own->self.host && lane->index != own->self.index && own->peer[lane->index];
-    return other ? other->address : is_local ? own->peer[lane->index] : announced;
 }
 
 /* A node that reaches no peer may have been offline while all the others changed their addresses.
@@ -1017,6 +1026,7 @@ static void send_states(struct node *n)
     NODE_FOR_EACH (n, i) fresh |= node_peer(n, i) && needs_full_state(node_peer(n, i));
     bool full = collect_states(n, fresh ? &all : NULL, &changed);
     report.settled_attempt = in_doubt_settled_attempt(n);
+    report.unreached = relay_unreached(n);
     report.keys = n->transport.reported_keys;
     report.leads = n->transport.reported_leads;
     NODE_FOR_EACH (n, i) {
@@ -1093,14 +1103,34 @@ static bool is_address_free(const struct node *n, const char *address)
     return address[0];
 }
 
+/* A relay is used only if it could reach the peer before the direct dial that has failed. A peer
+ * that has just started is therefore dialled directly. */
+static bool dial_through_relay(struct node *n, struct peer *p)
+{
+    uint16_t relay = relay_choose(p);
+    p->relay = p->tries_relay ? relay : 0;
+    p->tries_relay = relay && !p->relay;
+    if (p->relay) dial(p, peer_direct_address(node_peer(n, relay)));
+    return p->relay;
+}
+
+static void leave_relay_if_needless(struct peer *p)
+{
+    if (!p->out_ready || !p->relay || p->tries_relay) return;
+    io_conn_close(p->out, false);
+    out_down(p);
+    p->dial_at = p->node->now;
+}
+
 /* A claimed address gets at most every other dial, so that a copy cannot hide the recorded one. */
 static void dial_peer(struct node *n, struct peer *p)
 {
     struct peer_claims *c = &p->claims;
+    if (dial_through_relay(n, p)) return;
     bool has_recorded = is_address_free(n, p->address) && !node_replacement(n, p->id);
     c->is_dialled = !(has_recorded && c->is_dialled) && is_address_free(n, c->address);
     if (c->is_dialled || has_recorded)
-        dial(p, address_to_dial(p, c->is_dialled ? c->address : p->address));
+        dial(p, peer_address_to_dial(p, c->is_dialled ? c->address : p->address));
     if (c->is_dialled) c->address[0] = 0;
 }
 
@@ -1138,9 +1168,11 @@ void peers_tick(struct node *n)
         if (p->out_ready &&
             (outdated || n->now > silence_deadline(p) || is_deaf(p) || is_replaced_leader(p)))
             peer_disconnect(p);
+        leave_relay_if_needless(p);
         if (may_dial(p)) dial_peer(n, p);
     }
     handshake_review_held(n);
+    relay_tick(n);
     discover_addresses(n);
     heartbeats_tick(n, state);
     clock_sync_tick(n, state);

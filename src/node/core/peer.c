@@ -44,6 +44,20 @@ bool peer_may_connect_soon(const struct peer *p)
     return p->out_ready || !reaches_all_live_nodes(n);
 }
 
+const char *peer_address_to_dial(const struct peer *p, const char *announced)
+{
+    const struct node_lanes *own = &p->node->config.lanes;
+    const struct ring_lane *lane = &node_row(p->node, p->id)->lane;
+    bool is_local =
+        lane->host == own->self.host && lane->index != own->self.index && own->peer[lane->index];
+    return is_local ? own->peer[lane->index] : announced;
+}
+
+const char *peer_direct_address(const struct peer *p)
+{
+    return peer_address_to_dial(p, p->address);
+}
+
 void peer_note_output(struct peer *p)
 {
     if (list_empty(&p->with_output)) list_push(&p->node->transport.with_output, &p->with_output);

@@ -107,6 +107,8 @@ struct peer {
     struct io_conn *in;          /* dialled by the peer; set after its HELLO */
     uint64_t in_since;           /* the time of that HELLO */
     uint64_t dial_at, backoff;
+    uint16_t relay;     /* the node through which `out` passes (cluster/relay.h); 0: none */
+    bool tries_relay;   /* the next dial uses a relay; clearing it ends a relayed `out` */
     bool knows_my_disk; /* it has recorded this node's disk id */
     bool removed;       /* removed from the cluster; freed in the next loop iteration */
     char client[RING_ADDRESS_BYTES], http[RING_ADDRESS_BYTES], zone[RING_ZONE_BYTES];
@@ -157,6 +159,10 @@ bool peer_is_in_handshake(const struct peer *p);
 /* Returns true if this node has just started, so that the peer may be alive although it is not
  * connected yet. */
 bool peer_may_connect_soon(const struct peer *p);
+/* Returns `announced`, or the local address of a lane of this node's host. */
+const char *peer_address_to_dial(const struct peer *p, const char *announced);
+/* The same for the peer's recorded address. */
+const char *peer_direct_address(const struct peer *p);
 /* Copies a complete message frame into the send buffer for node `to`. Drops it if that node is
  * disconnected or too much data is already queued for it. */
 void peer_send(struct node *n, uint16_t to, struct bytes frame);

@@ -28,7 +28,8 @@ const char *verdict_node_problem(struct node *n, uint16_t id, struct node_set mi
     if (here ? h->slow_wal.unhealthy : p->report.slow_wal) return "slow";
     const struct probation *probation = here ? &h->probation : &p->report.probation;
     if (probation->sick) return sickness_name(probation->cause);
-    return (here ? h->partitioned.unhealthy : p->report.partitioned) ? "partitioned" : NULL;
+    return (here ? h->partitioned.unhealthy : p->report.partitioned || p->relay) ? "partitioned"
+                                                                                 : NULL;
 }
 
 static bool member_is_healthy(struct group *g, const struct paxos_member *m)

@@ -276,6 +276,7 @@ bool wire_get_heartbeat_reply(struct bytes payload, struct lease_reply *a)
 #define REPORT_HAS_ENCRYPTION 8u    /* a flag: two more fields follow */
 #define REPORT_HAS_ATTEMPT    1024u /* a flag: one more field follows */
 #define REPORT_HAS_DIGESTS    8192u /* a flag: one more field follows */
+#define REPORT_HAS_UNREACHED  256u  /* a flag: the list of put_nodes follows */
 #define REPORT_MAY_NOT_RETURN 64u
 #define REPORT_HAS_LAST_COPY  128u
 #define REPORT_HAS_HEALTH     32u /* a flag: the fields of put_health follow */
@@ -320,6 +321,18 @@ static void get_health(struct reader *in, struct wire_report *r)
     r->verdict = get_probation(in);
 }
 
+/* One byte for each position, and then a zero. */
+static void put_nodes(struct buf *out, const struct node_set *nodes)
+{
+    NODE_SET_FOR_EACH (position, nodes) buf_u8(out, (uint8_t)position);
+    buf_u8(out, 0);
+}
+
+static void get_nodes(struct reader *in, struct node_set *nodes)
+{
+    for (uint8_t position; (position = reader_u8(in));) node_set_add(nodes, position);
+}
+
 void wire_put_report(struct buf *out, const struct wire_report *r)
 {
     /* cluster version 0 reads either bit as a full disk */
@@ -329,6 +342,7 @@ void wire_put_report(struct buf *out, const struct wire_report *r)
     if (r->settled_attempt) unfit += REPORT_HAS_ATTEMPT;
     if (r->master_key_id) unfit += REPORT_HAS_ENCRYPTION;
     if (r->access_digests) unfit += REPORT_HAS_DIGESTS;
+    if (!node_set_is_empty(r->unreached)) unfit += REPORT_HAS_UNREACHED;
     if (has_health(r)) unfit += REPORT_HAS_HEALTH;
     const uint64_t v[] = {
         r->leads,        r->keys,      r->disk_bytes, r->wal_bytes, r->disk_free_bytes,
@@ -340,6 +354,7 @@ void wire_put_report(struct buf *out, const struct wire_report *r)
     if (r->settled_attempt) buf_varint(out, r->settled_attempt);
     if (r->access_digests) buf_u64(out, r->access_digests);
     if (has_health(r)) put_health(out, r);
+    if (unfit & REPORT_HAS_UNREACHED) put_nodes(out, &r->unreached);
     if (!r->master_key_id) return;
     buf_u64(out, r->master_key_id);
     buf_varint(out, r->encrypted_ppm);
@@ -374,6 +389,7 @@ void wire_get_report(struct reader *in, struct wire_report *r)
     r->settled_attempt = unfit & REPORT_HAS_ATTEMPT ? reader_varint(in) : 0;
     r->access_digests = unfit & REPORT_HAS_DIGESTS ? reader_u64(in) : 0;
     if (unfit & REPORT_HAS_HEALTH) get_health(in, r);
+    if (unfit & REPORT_HAS_UNREACHED) get_nodes(in, &r->unreached);
     r->master_key_id = unfit & REPORT_HAS_ENCRYPTION ? reader_u64(in) : 0;
     r->encrypted_ppm = r->master_key_id ? reader_bounded(in, 1000000) : 0;
 }

@@ -11,6 +11,7 @@
 #define SYNOD_NODE_WIRE_WIRE_H
 
 #include "base/buf.h"
+#include "base/node_set.h"
 #include "node/wire/caller.h"
 #include "node/wire/identity.h"
 #include "node/wire/shared_buf.h"
@@ -70,6 +71,7 @@ enum wire_type {
     WIRE_CODE_LIMIT, /* bytes:4, the size of the sender's table for such code */
     WIRE_ATTACHMENT, /* the receipts of an entry that follows (node/replica/attachments.h) */
     WIRE_REPAIR,     /* a diff_message (shard/range_diff.h) */
+    WIRE_RELAY,      /* target:2; precedes HELLO on a connection to a relay (cluster/relay.h) */
 };
 
 struct wire_hello {
@@ -137,9 +139,10 @@ struct wire_report {
     bool may_not_return; /* it fails stop_check_can_return */
     bool has_last_copy;  /* stop_check_has_last_copy */
     uint64_t reach; /* the weight (core/hosts.h) of the sender and of the nodes that it reaches */
-    bool complete;  /* the frame has a row for every replica of the sender */
-    uint64_t write_us;      /* recent duration of its WAL writes */
-    uint64_t epoch;         /* version of the sender's cluster map */
+    struct node_set unreached; /* the peers to which the sender cannot relay a connection */
+    bool complete;             /* the frame has a row for every replica of the sender */
+    uint64_t write_us;         /* recent duration of its WAL writes */
+    uint64_t epoch;            /* version of the sender's cluster map */
     uint64_t echo;          /* t_send of the last heartbeat that the sender got from the receiver */
     uint64_t workers;       /* task attempts of jobs that it can run concurrently */
     uint64_t tasks;         /* task attempts that are running or queued */

@@ -1,7 +1,9 @@
 /* A partition that outlasts the bound of the progress check (checkers/progress.h). Other faults are
  * too short and too frequent for that check to fail, so none begins during this one. If possible,
  * the partition takes the majority from one group while another group keeps it, and begins while a
- * transaction of both groups commits. Sometimes the nodes are frozen instead of cut off. */
+ * transaction of both groups commits. Sometimes the nodes are frozen instead of cut off, or only
+ * single links break, so that no node reaches all others. */
+#include "node/cluster/relay.h"
 #include "sim/checkers/majority.h"
 #include "sim/checkers/progress.h"
 #include "sim/faults/nemesis.h"
@@ -73,13 +75,45 @@ static void freeze(struct nemesis *n, struct node_set hosts, uint64_t time)
         nemesis_after(n, OVERTIME, restart_beside_frozen_nodes, other, 0, 0);
 }
 
+static bool can_relay(const struct sim *s)
+{
+    uint32_t running = 0;
+    for (const struct member *m = s->member; m < s->member + s->nodes; m++) {
+        if (m->state != MEMBER_UP) continue;
+        if (m->node->ring.cluster_version < CLUSTER_VERSION_RELAY) return false;
+        running++;
+    }
+    return running >= 3;
+}
+
+/* Cuts each running node from the next one. With an odd number above three, one node loses two
+ * links. */
+static void break_links(struct nemesis *n, uint64_t time)
+{
+    struct sim *s = n->s;
+    uint32_t host[NODE_POSITIONS], count = 0;
+    for (uint32_t i = 0; i < s->nodes; i++) {
+        if (s->member[i].state != MEMBER_UP) continue;
+        uint32_t at = (uint32_t)draw(n, 0, count);
+        if (at < count) host[count] = host[at];
+        host[at] = i;
+        count++;
+    }
+    SIM_COUNT(s, broken_links);
+    for (uint32_t i = 0; i < (count == 3 ? 1 : count); i += 2) {
+        nemesis_block_link_for(n, host[i], host[(i + 1) % count], time);
+        nemesis_block_link_for(n, host[(i + 1) % count], host[i], time);
+    }
+}
+
 static void outage_begin(struct nemesis *n, uint64_t groups)
 {
-    enum { BOTH_WAYS, OUTGOING, INCOMING, FROZEN };
+    enum { BOTH_WAYS, OUTGOING, INCOMING, FROZEN, LINKS };
     struct sim *s = n->s;
     struct node_set cut = draw_cut(n, groups);
     uint32_t how = draw(n, 0, 1) ? BOTH_WAYS : (uint32_t)draw(n, 1, 2);
     if (s->options.mode != SIM_NETWORK && !draw(n, 0, 2)) how = FROZEN;
+    if (hash_mix(s->options.seed ^ 0x6c696e6b73) % 3 == 0 && can_relay(s)) how = LINKS;
     uint64_t time = progress_bound_ns(s) + OVERTIME;
     n->outage = (struct lasting_outage){.active = !node_set_is_empty(cut)};
     if (!n->outage.active) return;
@@ -87,7 +121,8 @@ static void outage_begin(struct nemesis *n, uint64_t groups)
     world_log(s->w, s->clients_host, "fault: lasting outage of kind %u, mask %s, for %u ms", how,
               host_set_text(cut).mask, (unsigned)(time / MILLISECOND));
     if (how == FROZEN) freeze(n, cut, time);
-    for (uint32_t i = 0; i < s->nodes && how != FROZEN; i++)
+    if (how == LINKS) break_links(n, time);
+    for (uint32_t i = 0; i < s->nodes && how < FROZEN; i++)
         for (uint32_t j = 0; j < s->nodes; j++) {
             if (!node_set_has(cut, i) || node_set_has(cut, j)) continue;
             if (how != INCOMING) nemesis_block_link_for(n, i, j, time);
