@@ -164,6 +164,9 @@ endforeach
 test('node_read_index_model', executable('read_index_model', 'read_index_model.c',
   include_directories: test_inc, dependencies: base_dep), suite: 'explorer', timeout: 300)
 
+test('node_merge_model', executable('merge_model', 'merge_model.c',
+  include_directories: test_inc, dependencies: base_dep), suite: 'explorer', timeout: 300)
+
 test('node_copies_model', executable('copies_model', 'copies_model.c',
   include_directories: test_inc, dependencies: [node_extensions, node_dep]), suite: 'explorer', timeout: 300)
 

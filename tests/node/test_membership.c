@@ -387,6 +387,96 @@ TEST(a_node_without_a_replica_finds_a_merge_that_group_0_has_not_recorded)
     cluster_deinit(&c);
 }
 
+/* Group 0 loses its majority this long after group 5 is sealed, and the merging groups keep theirs.
+ * Returns true if they have merged without group 0. */
+static bool merge_and_lose_group_0(uint64_t after_us)
+{
+    struct cluster c;
+    struct client *k = start_beside_group_2(&c);
+    client_check(k, "SYNOD GROUP SPLIT 2", ":5\r\n");
+    cluster_run(&c, 3000);
+    const struct group *left = group_find(c.member[3].node, 2);
+    const struct group *right = group_find(c.member[3].node, 5);
+    client_check(k, "SYNOD GROUP MERGE 2", ":5\r\n");
+    for (int i = 0; i < 20000 && !right->shard->sealed; i++)
+        world_run(c.w, world_now(c.w) + 100 * MICROSECOND, NULL);
+    assert_true(right->shard->sealed);
+    world_run(c.w, world_now(c.w) + after_us * MICROSECOND, NULL);
+    cluster_kill(&c, 1);
+    cluster_kill(&c, 2);
+    cluster_run(&c, 4000);
+    uint64_t began = world_now(c.w);
+    check_upper_half_is_served(k);
+    assert_true(world_now(c.w) - began < 1000 * MILLISECOND);
+    bool merged = !right->px;
+    cluster_start(&c, 1);
+    cluster_start(&c, 2);
+    cluster_run(&c, 5000);
+    assert_int_equal(row_of(&c, 0, 2).slot_hi, left->slot_hi);
+    assert_false(row_of(&c, 0, 2).merge_id || row_of(&c, 0, 5).merging);
+    client_check(k, "INCR k0", ":6\r\n");
+    cluster_deinit(&c);
+    return merged;
+}
+
+TEST(merging_groups_serve_whenever_group_0_loses_its_majority, CI)
+{
+    int merged = 0, cancelled = 0;
+    for (uint64_t us = 0; us < 200000; us += 8000)
+        ++*(merge_and_lose_group_0(us) ? &merged : &cancelled);
+    assert_true(merged && cancelled);
+}
+
+/* Group 0 records the seal, but no member of group 5 learns of that until it has reopened. */
+TEST(a_merge_is_cancelled_if_its_seal_was_recorded_but_has_been_undone, CI)
+{
+    struct cluster c;
+    struct client *k = start_beside_group_2(&c);
+    client_check(k, "SYNOD GROUP SPLIT 2", ":5\r\n");
+    client_check(k, "SYNOD GROUP TRANSFER 0 1", "+OK\r\n");
+    cluster_run(&c, 3000);
+    client_check(k, "SYNOD GROUP TRANSFER 5 4", "+OK\r\n");
+    cluster_run(&c, 3000);
+    const struct group *right = group_find(c.member[3].node, 5);
+    client_check(k, "SYNOD GROUP MERGE 2", ":5\r\n");
+    for (int i = 0; i < 100000 && !(right->shard->sealed && right->reconcile.meta_request_pending);
+         i++)
+        world_run(c.w, world_now(c.w) + 10 * MICROSECOND, NULL);
+    for (uint32_t from = 0; from < 3; from++)
+        for (uint32_t to = 3; to < 5; to++) world_block(c.w, from, to, true);
+    cluster_kill(&c, 2);
+    cluster_run(&c, 4000);
+    assert_true(row_of(&c, 0, 5).sealed && !right->row.sealed);
+    client_check(client_open(&c, 3), "INCR k0", ":2\r\n");
+    for (uint32_t from = 0; from < 3; from++)
+        for (uint32_t to = 3; to < 5; to++) world_block(c.w, from, to, false);
+    cluster_run(&c, 5000);
+    assert_false(row_of(&c, 0, 2).merge_id || row_of(&c, 0, 5).merging);
+    client_check(k, "INCR k0", ":3\r\n");
+    cluster_deinit(&c);
+}
+
+/* The left group is held back. A new leader of group 5 could have an older map like this one. */
+TEST(a_confirmed_seal_stays_although_the_leaders_map_lacks_it)
+{
+    struct cluster c;
+    struct client *k = start_beside_group_2(&c);
+    client_check(k, "SYNOD GROUP SPLIT 2", ":5\r\n");
+    cluster_run(&c, 3000);
+    struct group *left = group_find(c.member[cluster_leader(&c, 2)].node, 2);
+    struct group *right = group_find(c.member[cluster_leader(&c, 5)].node, 5);
+    client_check(k, "SYNOD GROUP MERGE 2", ":5\r\n");
+    for (int i = 0; i < 5000; i++, cluster_run(&c, 1)) {
+        left->reconcile.next_at = UINT64_MAX / 2;
+        if (i < 1000) continue;
+        right->row.sealed = 0;
+        assert_true(right->shard->sealed);
+    }
+    group_reconcile_soon(left);
+    client_check(k, "INCR k0", ":2\r\n");
+    cluster_deinit(&c);
+}
+
 /* The leader's report arrives before the map, and an idle group repeats it only every 4 s. */
 TEST(a_restarted_node_finds_the_leader_of_a_new_idle_group_at_once, CI)
 {

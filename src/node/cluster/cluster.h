@@ -373,6 +373,8 @@ void reconcile_send(struct group *g, const char *subcommand, const uint64_t *num
 /* The default callback for the reply to a replication group's request to update the cluster's
  * metadata (reconcile_send). It ignores the result and lets the group send its next request. */
 void reconcile_on_reply(void *ctx, struct parsed_reply result);
+/* Proposes a CONFIG entry with the current members, unless another entry must come first. */
+void reconcile_repeat_config(struct group *g);
 /* Takes one step towards proposing a log entry that splits the replication group, merges it with
  * another, or seals it (stops it before a merge). The callback `run` produces the entry. No log
  * entry may follow such an entry until it is applied, so writes to the group wait meanwhile. Call

@@ -1,14 +1,17 @@
 /* Merges a group with its right neighbour (shard/shard.h). Both groups must be on the same nodes.
  *
  * The right group's leader seals its group, waits until all members have the seal on disk, and
- * reports the seal's log position to group 0. Until then it may cancel the merge, and it does so if
- * a member is unreachable or its disk is full. After the report, the left group's leader merges
- * with a single log entry. Every node that applies the entry already has the data, so only replica
- * records change.
+ * reports the seal's log position to group 0. Once the map shows that position, the leader
+ * *confirms* the seal in its own log. The left group's leader then merges with a single log entry.
+ * Every node that applies the entry already has the data, so only replica records change.
  *
- * A sealed group reopens only if group 0 permits it in a reply to the same leader term that sent
- * the request. A long-delayed reply could otherwise predate a merge that another leader has started
- * since. */
+ * The right group may reopen until its seal is confirmed, and it does so if a member or group 0
+ * takes too long. Its own log thus decides between the two outcomes, and it never waits for group 0
+ * (G4). tests/node/merge_model.c explores these rules.
+ *
+ * Below CLUSTER_VERSION_CONFIRM, the record in the map is enough for the left group. The right
+ * group then reopens only if group 0 permits it in a reply to the same leader term that sent the
+ * request. */
 #include "node/cluster/cluster.h"
 #include "node/core/rtt.h"
 #include "node/replica/leader_hooks.h"
@@ -17,8 +20,22 @@
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 
-/* the merge is cancelled if a member lacks the seal on disk after this long */
-#define SEALED_MAX (2000 * MS)
+/* the merge is cancelled if the seal is not in the map after this long */
+#define SEALED_MAX              (2000 * MS)
+#define CLUSTER_VERSION_CONFIRM 27
+
+static bool needs_confirmation(const struct node *n)
+{
+    return n->ring.cluster_version >= CLUSTER_VERSION_CONFIRM;
+}
+
+/* The confirmation is a CONFIG entry that repeats the members, because a sealed group has no other
+ * reason for one. It changes no data, and a replica learns it again from the log after a restart. A
+ * new replica may know a configuration that it has not applied. */
+static bool is_confirmed(const struct shard *s)
+{
+    return s->sealed && s->sealed < s->config_id.position && s->config_id.position <= s->applied;
+}
 
 /* ---- the right group ---- */
 
@@ -57,21 +74,38 @@ static bool flushed_by_all(struct group *g, uint64_t position, bool every_member
     return true;
 }
 
+/* A seal that this node's map shows is never undone by a timeout, because the left group's leader
+ * may have an older map, whose version needs no confirmation. */
 static void reconcile_sealed(struct group *g)
 {
     struct node *n = g->node;
+    struct group_reconcile *r = &g->reconcile;
     uint64_t at = g->shard->sealed;
-    if (!g->reconcile.sealed_since) g->reconcile.sealed_since = n->now;
-    if (g->reconcile.may_unseal) {
+    if (is_confirmed(g->shard)) return;
+    if (!r->sealed_since) r->sealed_since = n->now;
+    bool is_overdue = n->now > r->sealed_since + SEALED_MAX + node_txn_allowance(n);
+    r->may_unseal |= is_overdue && g->row.sealed != at && needs_confirmation(n);
+    if (r->may_unseal) {
         reconcile_propose_exclusive(g, run_seal);
-    } else if (g->reconcile.meta_request_pending || g->row.sealed == at) {
+    } else if (g->row.sealed == at) {
+        if (needs_confirmation(n)) reconcile_repeat_config(g);
+    } else if (r->meta_request_pending) {
         return;
     } else if (g->row.merging && flushed_by_all(g, at, true)) {
         reconcile_send(g, "SEALED", (uint64_t[]){g->id, at}, 2, on_seal_reply);
-    } else if (!g->row.merging ||
-               n->now > g->reconcile.sealed_since + SEALED_MAX + node_txn_allowance(n)) {
+    } else if (!g->row.merging || is_overdue) {
         reconcile_send(g, "OPEN", (uint64_t[]){g->id}, 1, on_seal_reply);
     }
+}
+
+/* Cancels the merge of an open group. A deposed leader may not have applied the seal in its map,
+ * and must not report that one as undone. */
+static void request_cancellation(struct group *g)
+{
+    uint64_t undone = g->row.sealed <= g->shard->applied ? g->row.sealed : 0;
+    if (g->reconcile.meta_request_pending) return;
+    reconcile_send(g, "OPEN", (uint64_t[]){g->id, undone},
+                   undone && needs_confirmation(g->node) ? 2 : 1, reconcile_on_reply);
 }
 
 static void reconcile_seal(struct group *g)
@@ -80,16 +114,18 @@ static void reconcile_seal(struct group *g)
     for (uint32_t i = 0; i < g->node->group_count && !left; i++)
         if (g->node->group[i]->row.merge_id == g->id) left = g->node->group[i];
     if (!left) return;
-    bool is_possible = group_members_can_merge(g->node, &g->config) &&
+    bool was_undone = g->reconcile.sealed_since || g->row.sealed;
+    bool is_possible = !(was_undone && needs_confirmation(g->node)) &&
+                       group_members_can_merge(g->node, &g->config) &&
                        ring_same_nodes(&left->row.config, &g->config);
-    /* A sealed group serves again only with the help of group 0 and the left group. An election
-     * there is no reason to cancel the merge, because this group serves while it waits. */
+    /* The merge needs group 0 and the left group. An election there is no reason to cancel it,
+     * because this group serves while it waits. */
     bool has_leaders = group_leader_node(left) && group_leader_is_reachable(g->node->group[0]);
     if (is_possible && !has_leaders) return;
     if (is_possible && has_leaders)
         reconcile_drain_and_propose(g, run_seal);
-    else if (!g->reconcile.meta_request_pending)
-        reconcile_send(g, "OPEN", (uint64_t[]){g->id}, 1, reconcile_on_reply);
+    else
+        request_cancellation(g);
 }
 
 /* ---- the left group ---- */
@@ -97,16 +133,22 @@ static void reconcile_seal(struct group *g)
 static void run_merge(void *ctx, struct view *v)
 {
     const struct group *g = ctx;
-    view_merge(v, g->row.merge_id, group_of(g->node, g->row.merge_id)->row.sealed);
+    view_merge(v, g->row.merge_id, group_of(g->node, g->row.merge_id)->shard->sealed);
 }
 
-/* Returns true if this node's replica of the right group can be merged, with any holes. A replica
- * that is being dropped cannot, even if the engine still has its record (seed 6000806). */
+/* A replica that is being dropped is not usable, even if the engine still has its record (seed
+ * 6000806). */
+static bool has_usable_replica(const struct group *g)
+{
+    return g && g->px && g->shard && !g->transfer.installing &&
+           g->rebuild.suspect < REPLICA_SUSPECT;
+}
+
+/* Returns true if this node's replica of the right group can be merged, with any holes. */
 static bool has_sealed_replica(struct group *g, uint32_t right, uint64_t sealed)
 {
-    const struct group *r = group_find(g->node, right);
-    return r && r->px && r->shard && !r->transfer.installing &&
-           r->rebuild.suspect < REPLICA_SUSPECT && shard_merge_ready(g->shard, right, sealed);
+    return has_usable_replica(group_find(g->node, right)) &&
+           shard_merge_ready(g->shard, right, sealed);
 }
 
 /* Returns true if this node held the very replica that was sealed and has since written its
@@ -156,12 +198,21 @@ static bool has_prepared_group_change(const struct group *g)
 static void reconcile_merge(struct group *g)
 {
     const struct group *right = group_find(g->node, g->row.merge_id);
-    if (merge_report(g)) return;
-    if (!right || !right->row.sealed || g->reconcile.reshape_position ||
+    if (merge_report(g) || !right) return;
+    uint64_t sealed = right->row.sealed;
+    if (needs_confirmation(g->node) && has_usable_replica(right)) {
+        sealed = is_confirmed(right->shard) ? right->shard->sealed : 0;
+        if (right->shard->sealed && !sealed) { /* its clients are waiting */
+            g->reconcile.next_at = g->node->now + TICK;
+            group_schedule_tick(g, g->reconcile.next_at);
+        }
+    }
+    if (!sealed || g->reconcile.reshape_position ||
         !ring_same_nodes(&g->config, &right->row.config) || has_prepared_group_change(g))
         return;
     /* The right group does not serve until the merge, so another replica must lead it. */
-    if (!has_sealed_replica(g, right->id, right->row.sealed) || right->shard->is_receiving) {
+    if (!has_sealed_replica(g, right->id, sealed) || right->shard->is_receiving ||
+        right->shard->sealed != sealed) {
         group_hand_over_to_best(g);
         return;
     }
@@ -176,7 +227,7 @@ void merge_reconcile(struct group *g)
         return;
     }
     g->reconcile.may_unseal = false;
-    g->reconcile.sealed_since = 0;
+    if (!g->row.merging) g->reconcile.sealed_since = 0;
     if (g->row.merging)
         reconcile_seal(g);
     else if (g->row.merge_id)

@@ -129,7 +129,7 @@ static int live_voters(const struct group *g, const struct paxos_config *c, int 
 
 static void request_config(struct group *g, const struct paxos_config *c)
 {
-    ASSERT(g->leading && !g->reconcile.draining && !g->shard->sealed);
+    ASSERT(g->leading && !g->reconcile.draining && (!g->shard->sealed || c == &g->config));
     buf_clear(&g->reconcile.desired_config);
     paxos_config_encode(c, &g->reconcile.desired_config);
     g->reconcile.draining = true;
@@ -290,13 +290,23 @@ static void hand_over_to_target(struct group *g)
     if (best && !txn_delays_planned_change(g)) group_hand_over(g, best);
 }
 
+static bool may_propose_config(const struct group *g)
+{
+    return paxos_can_reconfigure(g->px) && !g->reconcile.desired_config.size &&
+           !g->reconcile.draining;
+}
+
+void reconcile_repeat_config(struct group *g)
+{
+    if (may_propose_config(g)) request_config(g, &g->config);
+}
+
 /* A move may overtake a split that waits for disk space. Once the split is in the log, the members
  * must stay until the map has recorded them for the new group. */
 static bool may_change(const struct group *g)
 {
     if (g->row.split_id && g->slot_hi <= g->row.split_at) return false;
-    return paxos_can_reconfigure(g->px) && !g->reconcile.desired_config.size &&
-           !g->reconcile.draining && !g->shard->sealed;
+    return may_propose_config(g) && !g->shard->sealed;
 }
 
 /* Removes learners that remain although the group has no target. They come from a move that was

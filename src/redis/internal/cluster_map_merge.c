@@ -5,7 +5,7 @@
  * 2. The right group's leader moves its replicas to the left group's nodes, and seals the group,
  *    which stops all reads and writes.
  * 3. Once all members have the seal on disk, that leader reports its position with MAP SEALED.
- *    Until then it may cancel the merge with MAP OPEN.
+ *    It may cancel the merge with MAP OPEN until it has confirmed that seal in its own log.
  * 4. The left group's leader takes over the slots, and reports that with MAP MERGED. */
 #include "redis/internal/cluster_map_rows.h"
 
@@ -137,14 +137,18 @@ void map_sealed(struct view *v, const struct cmd_args *a, struct reply *out)
         seal_or_cancel(&c, &g, &left, (uint64_t)position);
 }
 
-/* MAP OPEN id: the group's leader requests to cancel the merge, because it takes too long or the
- * leader knows of no merge. This has no effect once the seal is recorded. */
+/* MAP OPEN id [position]: the group's leader requests to cancel the merge, because it takes too
+ * long or the leader knows of no merge. A recorded seal prevents that, unless it is the one at
+ * `position`, which the group has undone. */
 void map_open(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct map_change c = {.v = v, .out = out};
     struct ring_group g;
     struct neighbour left;
-    if (merging_of(&c, a, &g, &left)) seal_or_cancel(&c, &g, &left, 0);
+    int64_t undone = 0;
+    if (!merging_of(&c, a, &g, &left) || (a->count > 4 && !arg_i64(&c, a, 4, &undone))) return;
+    if (g.sealed == (uint64_t)undone) g.sealed = 0;
+    seal_or_cancel(&c, &g, &left, 0);
 }
 
 /* MAP MERGED id right: the group has taken over the slots of its neighbour `right`. The report may

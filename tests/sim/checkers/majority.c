@@ -93,14 +93,15 @@ bool majority_lacks_any_group(struct sim *s, struct node_set hosts)
     return false;
 }
 
-/* Returns true if, for any node, the group is being absorbed by its neighbour. */
-static bool is_merging(struct sim *s, uint32_t group)
+/* Returns true if, for any node, the group is being absorbed by its neighbour under the rules of
+ * release 0.13, which need group 0. */
+static bool merge_needs_group_0(struct sim *s, uint32_t group)
 {
     struct ring_row row;
     for (uint32_t i = 0; i < s->nodes; i++)
         if (s->member[i].state == MEMBER_UP &&
             node_ring_row(s->member[i].node, RING_ROW_GROUP, s->group_id[group], &row) &&
-            row.group.merging)
+            row.group.merging && s->member[i].node->ring.cluster_version == CLUSTER_VERSION_MIN)
             return true;
     return false;
 }
@@ -123,7 +124,7 @@ bool majority_must_serve(struct sim *s, struct node_set hosts, uint16_t slot)
 {
     for (uint32_t g = 0; g < s->groups; g++) {
         if (!owns_slot(s, g, slot) || !majority_holds_group(s, hosts, g)) continue;
-        return !is_merging(s, g) || majority_holds_group(s, hosts, sim_group_find(s, 0));
+        return !merge_needs_group_0(s, g) || majority_holds_group(s, hosts, sim_group_find(s, 0));
     }
     return false;
 }
@@ -134,7 +135,7 @@ struct node_set majority_candidates(struct sim *s, uint16_t slot)
     struct node_set hosts = {0};
     for (uint32_t g = 0; g < s->groups; g++) {
         if (!owns_slot(s, g, slot)) continue;
-        uint32_t other = is_merging(s, g) ? sim_group_find(s, 0) : g;
+        uint32_t other = merge_needs_group_0(s, g) ? sim_group_find(s, 0) : g;
         for (uint32_t i = 0; i < s->nodes; i++)
             if (view_on(s, i, g, &v) || view_on(s, i, other, &v)) node_set_add(&hosts, i);
     }
@@ -147,7 +148,9 @@ bool majority_awaits_flush(struct sim *s, struct node_set hosts, uint16_t slot)
     for (uint32_t i = 0; i < s->nodes; i++) {
         const struct node *n = s->member[i].node;
         if (!node_set_has(hosts, i) || !node_is_active(n)) continue;
-        for (const struct lock_owner *o = group_at_slot(n, slot)->locks.first; o; o = o->next)
+        const struct group *g = group_at_slot(n, slot);
+        if (g->shard && g->shard->sealed) g = group_at_slot(n, g->slot_lo - 1u); /* it must merge */
+        for (const struct lock_owner *o = g->locks.first; o; o = o->next)
             prepared |= o->dbs.cleared && o->state == LOCK_PREPARED;
     }
     return prepared && majority_lacks_any_group(s, hosts);

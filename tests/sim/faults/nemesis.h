@@ -104,6 +104,7 @@ struct batch_aim {
 
 /* An outage during which no other fault begins (outage.c). */
 struct lasting_outage {
+    bool awaits_seal;      /* it begins as soon as a merge can be cut off from group 0 */
     uint64_t unnoticed_ns; /* for how long a sick leader has escaped probation */
     bool armed;            /* it begins when a batch of transactions commits */
     bool active;           /* it is armed or has begun */

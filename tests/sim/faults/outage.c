@@ -4,6 +4,7 @@
  * transaction of both groups commits. Sometimes the nodes are frozen instead of cut off, or only
  * single links break, so that no node reaches all others. */
 #include "node/cluster/relay.h"
+#include "node/replica/replica.h"
 #include "sim/checkers/majority.h"
 #include "sim/checkers/progress.h"
 #include "sim/faults/nemesis.h"
@@ -131,9 +132,43 @@ static void outage_begin(struct nemesis *n, uint64_t groups)
     nemesis_after(n, time, outage_ends, 0, 0, 0);
 }
 
+/* Cuts off nodes that group 0 needs and the sealed group does not, if there are any. */
+static void isolate_group_0(struct nemesis *n, uint32_t sealed)
+{
+    struct sim *s = n->s;
+    struct node_set all = host_set_below(s->nodes);
+    uint64_t time = progress_bound_ns(s) + OVERTIME;
+    for (uint32_t a = 0; a < s->nodes; a++)
+        for (uint32_t b = 0; b < a; b++) {
+            struct node_set cut = node_set_union(node_set_of(a), node_set_of(b));
+            struct node_set left = node_set_minus(all, cut);
+            if (!majority_holds_group(s, left, sealed) ||
+                majority_holds_group(s, left, sim_group_find(s, 0)))
+                continue;
+            SIM_COUNT(s, outage_in_merge);
+            n->outage = (struct lasting_outage){.active = true};
+            nemesis_partition_for(n, cut, 0, time);
+            nemesis_after(n, time, outage_ends, 0, 0, 0);
+            return;
+        }
+}
+
+/* The moments between a seal and its merge are short, so each is taken with some chance. */
+static void aim_at_seal(struct nemesis *n, const struct node *node)
+{
+    if (n->outage.active || n->paused || n->s->growing || n->s->faults_ended) return;
+    for (uint32_t i = 0; i < node->group_count; i++) {
+        const struct group *g = node->group[i];
+        if (!group_serves(g) || !g->shard->sealed || draw(n, 0, 2)) continue;
+        uint32_t index = sim_group_find(n->s, g->id);
+        if (index < n->s->groups) return isolate_group_0(n, index);
+    }
+}
+
 void outage_after_iteration(struct nemesis *n, uint32_t host)
 {
     struct batch_view batch[SIM_BATCHES_MAX];
+    if (n->outage.awaits_seal) aim_at_seal(n, n->s->member[host].node);
     if (!n->outage.armed) return;
     for (uint32_t i = txn_inspect_batches(n->s->member[host].node, batch, SIM_BATCHES_MAX); i--;)
         if (batch[i].step == BATCH_COMMITTING && __builtin_popcountll(batch[i].groups) > 1)
@@ -147,7 +182,7 @@ static void aim_times_out(struct task *t)
 
 static void outage_arm(struct task *t)
 {
-    if (t->n->s->faults_ended || t->n->s->growing) return;
+    if (t->n->s->faults_ended || t->n->s->growing || t->n->outage.active) return;
     t->n->outage = (struct lasting_outage){.armed = true, .active = true};
     nemesis_after(t->n, AIM_TIMEOUT, aim_times_out, 0, 0, 0);
 }
@@ -155,7 +190,7 @@ static void outage_arm(struct task *t)
 static void sickness_begins(struct task *t)
 {
     struct nemesis *n = t->n;
-    if (n->s->faults_ended || n->s->growing || !sick_leader_begin(n)) return;
+    if (n->s->faults_ended || n->s->growing || n->outage.active || !sick_leader_begin(n)) return;
     n->outage = (struct lasting_outage){.active = true};
     nemesis_after(n, progress_bound_ns(n->s) + OVERTIME, outage_ends, 0, 0, 0);
 }
@@ -169,6 +204,7 @@ void outage_schedule(struct nemesis *n, uint64_t phase_ns)
     uint64_t needed = AIM_TIMEOUT + progress_bound_ns(s) + OVERTIME;
     uint64_t one_in = s->initial_nodes < 5 ? 6 : s->options.mode == SIM_GENERAL ? 1 : 2;
     bool cuts = roll % one_in == 0, sickens = (roll >> 32) % 6 == 0;
+    n->outage.awaits_seal = s->nodes > 3 && (roll >> 16) % 2;
     if (s->nodes < 3 || !(cuts || sickens) || phase_ns < needed + SECOND) return;
     nemesis_after(n, phase_ns - needed, cuts ? outage_arm : sickness_begins, 0, 0, 0);
 }
