@@ -20,6 +20,14 @@ bool ring_can_add_replica(const struct paxos_config *c)
     return c->next_replica < RING_REPLICA_ID_END;
 }
 
+bool ring_config_is_newer(const struct paxos_config *c, uint64_t position,
+                          const struct ring_group *g)
+{
+    int issued = c->next_replica - g->config.next_replica;
+    if (issued >= RING_REPLICA_IDS_SKIPPED / 2) return true;
+    return issued > -RING_REPLICA_IDS_SKIPPED / 2 && position > g->config_position;
+}
+
 bool ring_group_is_changing(const struct ring_group *g)
 {
     return g->state != RING_GROUP_SERVING || g->target_count || g->split_id || g->merge_id ||

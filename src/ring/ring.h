@@ -402,6 +402,11 @@ static inline bool ring_is_merged_away(const struct ring_group *g)
  * other nodes, splitting its hash slot range, or merging with a neighbour. A group undergoes only
  * one such change at a time. */
 bool ring_group_is_changing(const struct ring_group *g);
+/* Returns true if the configuration at this log position supersedes the one in the row. Replica ids
+ * only grow along a log. An unsafe recovery skips some, so its configuration supersedes those of
+ * the lost members, whatever their positions. */
+bool ring_config_is_newer(const struct paxos_config *c, uint64_t position,
+                          const struct ring_group *g);
 /* These functions return the milliseconds for which the group's replicas, or its preferred leader,
  * are still held at the Unix time `now_ms`, or 0. ring_group_is_held is true if either is. */
 int64_t ring_replicas_held_ms(const struct ring_group *g, int64_t now_ms);

@@ -4,6 +4,7 @@
 #include "node/cluster/unsafe_recovery.h"
 
 #include "base/mem.h"
+#include "node/groups/groups.h"
 #include "ring/ring.h"
 #include "shard/key_layout.h"
 #include "store/engine.h"
@@ -262,7 +263,8 @@ TEST(a_cluster_restarts_from_backups_of_all_disks_with_the_restore_option)
     cluster_deinit(&c);
 }
 
-static void recover_second_node(struct cluster *c)
+/* Recovers the groups from `first` on. */
+static void recover_second_node(struct cluster *c, uint32_t first)
 {
     struct node_surviving_replica *list;
     uint32_t count;
@@ -274,7 +276,7 @@ static void recover_second_node(struct cluster *c)
     struct io *io = world_io(c->w, 1);
     assert_true(node_surviving_replicas(io, NULL, e, &list, &count, error, sizeof error));
     assert_int_equal(count, 4);
-    for (uint32_t i = 0; i < count; i++) {
+    for (uint32_t i = first; i < count; i++) {
         assert_true(list[i].last > 0 && list[i].config.count == 3);
         assert_int_equal(node_unsafe_recover(io, e, &list[i], 1234567), 0);
     }
@@ -294,7 +296,7 @@ TEST(a_single_survivor_serves_after_unsafe_recovery)
     write_some(&c, 0, "a");
     cluster_run(&c, 30); /* the survivor may be the replica that gets entries last */
     for (uint32_t i = 0; i < 3; i++) cluster_kill(&c, i);
-    recover_second_node(&c);
+    recover_second_node(&c, 0);
     cluster_start(&c, 1);
     cluster_settle(&c);
     expect_all(&c, 1, "a");
@@ -324,12 +326,93 @@ TEST(a_survivor_that_was_rejected_as_rolled_back_serves_its_old_data_after_unsaf
     cluster_start(&c, 1);
     expect_exit(&c, 1, "waits without voting");
     cluster_kill(&c, 0);
-    recover_second_node(&c);
+    recover_second_node(&c, 0);
     cluster_start(&c, 1);
     cluster_settle(&c);
     expect_all(&c, 1, "old");
     write_some(&c, 1, "newer");
     cluster_deinit(&c);
+}
+
+enum old_majority { HAS_A_LATER_CONFIG, OUTRUNS_THE_LOG, MOVES_THE_REPLICA, MOVES_IT_BACK };
+
+static void move_replica_of_group_3(struct cluster *c, struct client *k, int from, int to)
+{
+    struct ring_row row;
+    client_sendf(k, "SYNOD GROUP MOVE 3 %d %d", from, to);
+    client_expect(k, "+OK\r\n");
+    cluster_run(c, 2000);
+    assert_true(node_ring_row(c->member[0].node, RING_ROW_GROUP, 3, &row));
+    assert_true(paxos_config_member(&row.group.config, (uint16_t)from) < 0);
+}
+
+/* The key "a" is in group 3. Against the operator's instructions, its other replicas keep running.
+ */
+static void recover_groups_beside(enum old_majority old, uint32_t first)
+{
+    struct cluster c;
+    cluster_init_small(&c, 3, 4, 3);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "SYNOD SET moves-max 0", "+OK\r\n");
+    cluster_join(&c, 3, 0);
+    client_check(k, "SET a 10", "+OK\r\n");
+    cluster_run(&c, 1000);
+    cluster_kill(&c, 1);
+    client_check(k, "SET a 0", "+OK\r\n");
+    for (int i = 0; i < 600 && old == OUTRUNS_THE_LOG; i++) {
+        client_sendf(k, "SET {a}%d %0900d", i, i);
+        client_expect(k, "+OK\r\n");
+    }
+    move_replica_of_group_3(&c, k, old >= MOVES_THE_REPLICA ? 2 : 3, 4);
+    if (old == MOVES_IT_BACK) client_check(k, "SYNOD GROUP MOVE 3 4 2", "+OK\r\n");
+    if (old == OUTRUNS_THE_LOG) { /* as if the survivor had requested entries before it stopped */
+        struct group *leader = group_find(c.member[cluster_leader(&c, 3)].node, 3);
+        group_peer_needs_snapshot(leader, group_peer(leader, 2));
+    }
+    recover_second_node(&c, first);
+    cluster_start(&c, 1);
+    struct client *survivor = client_open(&c, 1);
+    char reply[16];
+    struct node_group_view v = {0};
+    for (int i = 0; i < 500 && !(node_group(c.member[1].node, 3, &v) && v.is_leader); i++)
+        cluster_run(&c, 10);
+    /* The old members give way as soon as the map has the new configuration. */
+    struct group *g = group_find(c.member[1].node, 3);
+    g->reconcile.next_at = g->node->now + 4000 * MILLISECOND;
+    for (int value = 11; value < 100; value++, cluster_run(&c, 100)) {
+        snprintf(reply, sizeof reply, ":%d\r\n", value);
+        client_check(survivor, "INCR a", reply);
+        client_sendf(k, "SET {a}other %d", value);
+    }
+    for (uint32_t i = 0; i < c.nodes; i++)
+        client_check(client_open(&c, i), "GET a", "$2\r\n99\r\n");
+    cluster_deinit(&c);
+}
+
+static void recover_beside(enum old_majority old)
+{
+    recover_groups_beside(old, 3);
+    recover_groups_beside(old, 0);
+}
+
+TEST(an_old_majority_does_not_displace_a_recovered_replica, CI)
+{
+    recover_beside(HAS_A_LATER_CONFIG);
+}
+
+TEST(an_old_majority_does_not_overwrite_a_recovered_replica_with_a_snapshot, CI)
+{
+    recover_beside(OUTRUNS_THE_LOG);
+}
+
+TEST(a_recovered_replica_stays_although_the_old_majority_has_removed_it, CI)
+{
+    recover_beside(MOVES_THE_REPLICA);
+}
+
+TEST(an_old_majority_does_not_replace_a_recovered_replica_with_a_new_one, CI)
+{
+    recover_beside(MOVES_IT_BACK);
 }
 
 /* ---- diverged replicas ---- */

@@ -27,7 +27,7 @@ static const char group_usage[] =
     "incomplete. The node that owns DIR must be stopped. Recover each group from the directory\n"
     "with the highest ballot and last position, and repeat that for each lane. Stop the other\n"
     "replicas' nodes first, and never start them with their old data again. A majority of them\n"
-    "would serve that data, and could displace the recovered replica.\n";
+    "would serve that data until it learns of the recovery, and its writes would be lost.\n";
 
 static int group_list(struct client **c, const char *at)
 {

@@ -514,7 +514,8 @@ void reconcile(struct group *g)
     if (!g->reconcile.meta_request_pending && split_child_exists(g))
         reconcile_send(g, "BORN", (uint64_t[]){g->id, g->slot_hi}, 2, reconcile_on_reply);
     else if (!g->reconcile.meta_request_pending &&
-             (g->row.config_position < g->config_id.position || reached) && may_report(g))
+             (ring_config_is_newer(&g->config, g->config_id.position, &g->row) || reached) &&
+             may_report(g))
         report_config(g);
     if (g->shard->sealed)
         merge_reconcile(g);

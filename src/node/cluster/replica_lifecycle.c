@@ -229,7 +229,7 @@ void replica_on_create(struct peer *p, struct bytes payload)
         w.replica <= g->replica)
         return;
     if (g->px) { /* an older replica, which must be dropped first */
-        replica_drop(g);
+        if (config.next_replica >= g->config.next_replica) replica_drop(g); /* unsafe_recovery.c */
         return;
     }
     /* The leader sends CREATE again, and the old log is durably gone by then. */
@@ -456,7 +456,8 @@ static bool is_merge_pending(struct group *g)
 static bool is_removed(struct group *g)
 {
     if (ring_is_merged_away(&g->row)) return !is_merge_pending(g);
-    if (g->row.state != RING_GROUP_SERVING || g->row.config_position < g->config_id.position)
+    if (g->row.state != RING_GROUP_SERVING ||
+        ring_config_is_newer(&g->config, g->config_id.position, &g->row))
         return false;
     for (int i = 0; i < g->row.config.count; i++)
         if (g->row.config.member[i].replica == g->replica) return false;

@@ -739,6 +739,9 @@ void transfer_on_begin(struct peer *p, struct bytes payload)
         n->stats.bad_frames++;
         return;
     }
+    /* The sender is a member that an unsafe recovery has given up. */
+    if (g->shard && g->shard->recovered_ms > r.recovered_ms && r.applied > paxos_chosen(g->px))
+        return;
     if (!paxos_installing(g->px) && r.applied <= paxos_chosen(g->px))
         return send_ack(g, p->id, w.id, 0, WIRE_SNAP_DONE, (struct bytes){0});
     /* Reject a snapshot that is too old for the log to continue from. Also reject one instead of

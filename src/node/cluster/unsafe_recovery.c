@@ -7,8 +7,9 @@
  * every entry that it had accepted, acknowledged or not (docs/internals/paxos.md, P4). The votes of
  * the other replicas no longer count (P16), and replica ids that they may have issued are skipped.
  *
- * The survivor's first configuration entry supersedes the one in the cluster map (reconcile.c). New
- * replicas are then created, and the old members drop their data if they return. */
+ * The skipped ids make that configuration supersede the one in the cluster map. New replicas are
+ * then created, and the old members drop their data. If they still run, the survivor takes no
+ * entry, snapshot or removal from them. */
 #include "base/mem.h"
 #include "node/cluster/unsafe_recovery.h"
 #include "node/cluster/cluster.h"

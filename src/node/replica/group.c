@@ -358,6 +358,18 @@ void group_config_changed(struct group *g)
                (unsigned long long)g->config_id.position, g->config.count);
 }
 
+/* After an unsafe recovery, the lost members may still run, and their log is not the group's. The
+ * position of their configuration may be the higher one, so Paxos would follow them (P16). It gets
+ * only those of their messages that it rejects as outdated. A replica id that was issued and is no
+ * member never becomes one again. */
+static bool is_from_lost_member(const struct group *g, const struct paxos_message *m)
+{
+    if (!g->shard || !g->shard->recovered_ms || m->from >= g->config.next_replica) return false;
+    for (int i = 0; i < g->config.count; i++)
+        if (g->config.member[i].replica == m->from) return false;
+    return m->config >= g->config_id.position || m->type == PAXOS_LEARN;
+}
+
 void group_message(struct group *g, struct bytes payload, struct shared_buf *parent_buf,
                    uint16_t from)
 {
@@ -372,6 +384,7 @@ void group_message(struct group *g, struct bytes payload, struct shared_buf *par
         return;
     }
     if (m.to != g->replica) return; /* addressed to an earlier replica on this node */
+    if (is_from_lost_member(g, &m)) return;
     if (!group_node_of(g, m.from)) group_note_non_member(g, m.from, from);
     if (group_node_of(g, m.from) != from) {
         n->stats.bad_frames++;

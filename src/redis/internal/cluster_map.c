@@ -280,7 +280,7 @@ static void map_report(struct view *v, const struct cmd_args *a, struct reply *o
         return;
     }
     if (!map_get_group(&c, row.group.id, &g)) return;
-    bool newer = row.group.config_position > g.config_position;
+    bool newer = ring_config_is_newer(&row.group.config, row.group.config_position, &g);
     if (newer) {
         g.config = row.group.config;
         g.config_position = row.group.config_position;
