@@ -70,6 +70,7 @@ node_sources = files(
   'router/flow_control.c',
   'router/key_wait.c', 'router/leader_order.c',
   'router/in_doubt.c',
+  'router/receipt_release.c',
   'router/last_reply.c',
   'router/leader_receipts.c',
   'router/offload.c',

@@ -31,6 +31,29 @@ struct receipt_answer {
     uint64_t end;           /* RECEIPT_NO_END if it does not know the end */
 };
 
+/* The attempts of a process that had no reply at one moment. */
+struct open_attempts {
+    uint64_t last;           /* the list is complete up to this attempt */
+    const uint64_t *attempt; /* ascending */
+    uint32_t count;
+};
+
+/* Returns false if the origin will never search for the attempt. Its receipt can then be freed
+ * without a record of that, so that it leaves no other attempt in doubt. */
+static inline bool receipt_is_needed(const struct open_attempts *open, uint64_t attempt)
+{
+    uint32_t lo = 0, hi = open->count;
+    while (lo < hi) {
+        uint32_t middle = lo + (hi - lo) / 2;
+        if (open->attempt[middle] < attempt)
+            lo = middle + 1;
+        else
+            hi = middle;
+    }
+    return (lo < open->count && open->attempt[lo] == attempt) ||
+           (attempt > open->last && !MUTANT(release_frees_later_receipts));
+}
+
 /* Reports a chosen entry, valid or not. A snapshot or a restart leaves a gap before it. */
 static inline void receipt_range_add(struct receipt_range *r, uint64_t position, uint64_t origin)
 {

@@ -3,6 +3,7 @@
 #include "cluster.h"
 
 #include "base/array.h"
+#include "ring/ring.h"
 #include "ring/slot.h"
 
 #define US 1000ull
@@ -270,18 +271,26 @@ TEST(receipts_leave_the_memory_once_their_origin_has_the_replies)
     cluster_deinit(&f.c);
 }
 
-/* Returns a client whose INCR waits for a lock at the leader, so that no later attempt is settled.
- * Another client then fills the 2 MiB for receipts twice. Finally, the leader dies with the reply
- * to an INCR of f->k. */
-static struct client *flood_receipts(struct fixture *f, uint32_t nodes, int reply_bytes)
+/* Each node has 2 MiB for receipts. */
+static void set_up_small_budget(struct fixture *f, uint32_t nodes, int version)
 {
     cluster_prepare(&f->c, nodes, 1, 3);
     for (uint32_t i = 0; i < nodes; i++) {
         f->c.member[i].config.budget_bytes = 32u << 20;
+        f->c.member[i].config.hold_cluster_version = version < CLUSTER_VERSION;
         cluster_start(&f->c, i);
     }
     f->group = 0;
     connect_client(f);
+}
+
+/* Returns a client whose INCR waits for a lock at the leader, so that no later attempt is settled.
+ * Another client then fills the 2 MiB for receipts twice. Finally, the leader dies with the reply
+ * to an INCR of f->k. */
+static struct client *flood_receipts(struct fixture *f, uint32_t nodes, int reply_bytes,
+                                     int version)
+{
+    set_up_small_budget(f, nodes, version);
     struct client *holder = client_open(&f->c, f->leader), *waiter = client_open(&f->c, f->origin),
                   *flooder = client_open(&f->c, f->origin);
     set_large_value(f, reply_bytes);
@@ -290,7 +299,8 @@ static struct client *flood_receipts(struct fixture *f, uint32_t nodes, int repl
     int count = (4 << 20) / reply_bytes;
     for (int i = 0; i < count; i++) client_sendf(flooder, "GETEX b EX %d", 1000 + i);
     for (int i = 0; i < count; i++) expect_prefix(flooder, "$");
-    assert_in_range(info(client_open(&f->c, f->leader), "receipt_bytes"), 1 << 20, 2 << 20);
+    assert_in_range(info(client_open(&f->c, f->leader), "receipt_bytes"),
+                    version < CLUSTER_VERSION ? 1 << 20 : 0, 2 << 20);
     assert_int_equal(waiter->got.size, 0);
     withhold_replies(f);
     client_sendf(f->k, "INCR n");
@@ -302,7 +312,7 @@ TEST(a_write_that_cannot_be_resolved_does_not_hide_later_receipts, CI)
 {
     for (uint32_t nodes = 3; nodes <= 5; nodes += 2) {
         struct fixture f;
-        struct client *waiter = flood_receipts(&f, nodes, 400);
+        struct client *waiter = flood_receipts(&f, nodes, 400, CLUSTER_VERSION_MIN);
         client_expect(f.k, ":1\r\n");
         expect_prefix(waiter, "-UNKNOWN the leader was lost");
         cluster_deinit(&f.c);
@@ -313,10 +323,71 @@ TEST(large_replies_do_not_displace_the_outcome_of_another_clients_write)
 {
     for (uint32_t nodes = 3; nodes <= 5; nodes += 2) {
         struct fixture f;
-        client_expect(flood_receipts(&f, nodes, 60000), ":1\r\n");
+        client_expect(flood_receipts(&f, nodes, 60000, CLUSTER_VERSION_MIN), ":1\r\n");
         client_expect(f.k, ":1\r\n");
         cluster_deinit(&f.c);
     }
+}
+
+TEST(answered_writes_do_not_displace_the_outcome_of_a_write_that_waits, CI)
+{
+    for (uint32_t nodes = 3; nodes <= 5; nodes += 2) {
+        struct fixture f;
+        client_expect(flood_receipts(&f, nodes, 400, CLUSTER_VERSION), ":1\r\n");
+        client_expect(f.k, ":1\r\n");
+        cluster_deinit(&f.c);
+    }
+}
+
+/* The commands reach the leader, and their 9 MiB of replies would not leave it. */
+TEST(a_leader_delays_writes_whose_replies_would_exceed_the_memory_for_receipts, CI)
+{
+    enum { CLIENTS = 150, BYTES = 3000, DEPTH = 20 };
+    for (uint32_t nodes = 3; nodes <= 5; nodes += 2) {
+        struct fixture f;
+        struct client *k[CLIENTS];
+        set_up_small_budget(&f, nodes, CLUSTER_VERSION);
+        for (int i = 0; i < CLIENTS; i++) {
+            k[i] = client_open(&f.c, f.origin);
+            client_sendf(k[i], "SET k%d %0*d\r\nGET k%d", i, BYTES, 0, i);
+            client_expect(k[i], "+OK\r\n");
+            expect_prefix(k[i], "$3000\r\n");
+        }
+        struct client *at_leader = client_open(&f.c, f.leader);
+        withhold_replies(&f);
+        for (int i = 0; i < CLIENTS; i++)
+            for (int round = 1; round <= DEPTH; round++)
+                client_sendf(k[i], "GETEX k%d EX %d\r\nINCR n%d", i, 1000 + round, i);
+        cluster_run(&f.c, 100);
+        assert_in_range(info(at_leader, "receipt_bytes"), 256 << 10, 2 << 20);
+        cluster_kill(&f.c, f.leader);
+        for (int i = 0; i < CLIENTS; i++)
+            for (int round = 1; round <= DEPTH; round++) {
+                char reply[16];
+                snprintf(reply, sizeof reply, ":%d\r\n", round);
+                expect_prefix(k[i], "$3000\r\n");
+                client_expect(k[i], reply);
+            }
+        cluster_deinit(&f.c);
+    }
+}
+
+TEST(a_node_that_receives_no_replies_does_not_stop_the_writes_of_another, CI)
+{
+    struct fixture f;
+    set_up_small_budget(&f, 3, CLUSTER_VERSION);
+    struct client *other = client_open(&f.c, 3 - f.leader - f.origin);
+    set_large_value(&f, 3000);
+    withhold_replies(&f);
+    for (int i = 0; i < 100; i++) {
+        struct client *k = client_open(&f.c, f.origin);
+        for (int round = 0; round < 10; round++)
+            client_sendf(k, "GETEX b EX %d", 1000 + 10 * i + round);
+    }
+    cluster_run(&f.c, 100);
+    for (int i = 0; i < 1000; i++) client_sendf(other, "GETEX b EX %d", 5000 + i);
+    for (int i = 0; i < 1000; i++) expect_prefix(other, "$3000\r\n");
+    cluster_deinit(&f.c);
 }
 
 TEST(a_write_is_not_resent_if_restarts_have_destroyed_its_receipt)

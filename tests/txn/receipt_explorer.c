@@ -109,6 +109,19 @@ static bool drop(struct state *s, int replica)
     return s->faults++ < FAULTS_MAX;
 }
 
+/* A replica acts on any list of open attempts that the origin could have sent so far. */
+static bool release(struct state *s, int choice)
+{
+    uint64_t last = (uint64_t)choice / REPLICAS / 2;
+    struct open_attempts open = {last, &last, choice / REPLICAS % 2};
+    bool is_awaited = last == s->attempt && (s->phase == SENT || s->phase == IN_DOUBT);
+    if (last > s->attempt || (is_awaited && !open.count)) return false;
+    for (uint32_t attempt = 1; attempt <= ATTEMPTS_MAX; attempt++)
+        if (!receipt_is_needed(&open, attempt))
+            s->replica[choice % REPLICAS].kept &= ~(1u << attempt);
+    return true;
+}
+
 /* The last choice is a query to the leader, which ends the old connection. */
 static bool query(struct state *s, int choice)
 {
@@ -141,10 +154,15 @@ static void explore(const struct state *s)
     static const struct {
         bool (*step)(struct state *s, int choice);
         int choices;
-    } events[] = {{send, BALLOTS_MAX},   {deliver_or_run, ATTEMPTS_MAX},
-                  {propose, 1},          {choose_or_elect, 2},
-                  {apply, 3 * REPLICAS}, {drop, REPLICAS},
-                  {query, REPLICAS + 1}, {apply_without_attachment, REPLICAS}};
+    } events[] = {{send, BALLOTS_MAX},
+                  {deliver_or_run, ATTEMPTS_MAX},
+                  {propose, 1},
+                  {choose_or_elect, 2},
+                  {apply, 3 * REPLICAS},
+                  {drop, REPLICAS},
+                  {query, REPLICAS + 1},
+                  {apply_without_attachment, REPLICAS},
+                  {release, 2 * REPLICAS * (ATTEMPTS_MAX + 1)}};
     struct bytes all = bytes_of(s, sizeof *s);
     int applied = 0;
     if (!seen_add(&seen, (struct hash128){hash64(all, 1), hash64(all, 2)})) return;

@@ -348,6 +348,12 @@ void peer_put_reply(struct peer *p, const struct wire_reply *r)
     if (p->replies.size >= BATCH_BYTES) batch_end(WIRE_REPLY, &p->replies, &p->in_frames);
 }
 
+void peer_end_replies(struct peer *p)
+{
+    peer_note_output(p);
+    batch_end(WIRE_REPLY, &p->replies, &p->in_frames);
+}
+
 void peer_need_heartbeats(struct peer *p)
 {
     struct node *n = p->node;

@@ -134,6 +134,7 @@ struct peer {
     struct list with_output; /* in the node's list, if it has buffered frames or chunks */
     struct list forwarded;   /* requests sent on `out`, in order */
     struct list unlogged;    /* replies to its commands (router/leader_receipts.h) */
+    uint64_t release_at;     /* for the next request of router/receipt_release.h */
     size_t credit_bytes;     /* reply credit granted to it for large replies (flow_control.c) */
     struct buf commands;     /* encoded commands for the next COMMAND frame on `out` */
     struct buf replies;      /* encoded replies for the next REPLY frame on `in` */
@@ -198,6 +199,8 @@ struct buf *peer_out(struct node *n, uint16_t to);
  * returns a buffer); a reply requires the incoming connection. */
 void peer_put_command(struct peer *p, const struct wire_command *c);
 void peer_put_reply(struct peer *p, const struct wire_reply *r);
+/* Puts the queued replies into a frame, so that they precede what is appended to in_frames next. */
+void peer_end_replies(struct peer *p);
 /* Lets the peer pack its commands on `in`, unless it may do so already. */
 void peer_offer_code_table(struct peer *p);
 /* Handles the CODE_LIMIT frame of such an offer. Returns false if it is malformed or repeated. */

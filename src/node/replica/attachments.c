@@ -140,6 +140,12 @@ size_t attachments_bytes(const struct node *n)
     return n->replicas.attachments->bytes;
 }
 
+size_t attachments_bytes_of(const struct group *g)
+{
+    const struct group_attachments *k = find_group(g->node, g->id);
+    return k ? k->bytes : 0;
+}
+
 void attachments_init(struct node *n)
 {
     n->replicas.attachments = mem_zalloc(sizeof *n->replicas.attachments);

@@ -20,6 +20,7 @@ void attachments_free(struct node *n);
 void attachments_expire(struct node *n, uint64_t before);
 /* Returns the memory that the attachments use, in bytes. */
 size_t attachments_bytes(const struct node *n);
+size_t attachments_bytes_of(const struct group *g);
 
 /* Returns false if the leader must apply an entry before it proposes another attachment. */
 bool attachments_have_room(const struct group *g);

@@ -1,6 +1,7 @@
 #include "node/replica/receipts.h"
 #include "base/assert.h"
 #include "base/mem.h"
+#include "node/core/memory_budget.h"
 #include "node/replica/attachments.h"
 #include "shard/entry.h"
 
@@ -19,6 +20,9 @@
 #define BUDGET_DIVISOR        16
 #define BYTES_MAX             (128u << 20)
 #define SMALL_REPLY_BYTES_MAX 512
+/* Receipts that may still be needed can use this many shares while the memory budget allows it. */
+#define SHARES_MAX        4
+#define RELEASE_BYTES_MAX (2u << 20) /* a release parses about this much */
 
 struct kept_run {
     struct list link;
@@ -40,7 +44,7 @@ struct origin_receipts {
 struct group_receipts {
     struct list link;
     uint32_t group;
-    const struct group *replica; /* the struct may have passed to another group */
+    struct group *replica; /* the struct may have passed to another group */
     struct receipt_range range;
     uint64_t used_at; /* when this node last had a replica of the group */
     struct list origins;
@@ -51,7 +55,30 @@ struct receipt_store {
     struct list groups;
     size_t bytes, bytes_max;
     uint64_t trim_at;
+    /* By the origin's position: its kept bytes, and an upper bound on the bytes that this node has
+     * logged for it as a leader and that it may still need. */
+    size_t kept[NODE_POSITIONS + 1], owed[NODE_POSITIONS + 1];
+    size_t owed_total, window_bytes;
 };
+
+static size_t share_bytes(const struct node *n)
+{
+    size_t share = n->config.budget_bytes / BUDGET_DIVISOR, most = n->replicas.receipts->bytes_max;
+    return share && share < most ? share : most;
+}
+
+static void account(struct receipt_store *s, struct origin_receipts *o, size_t before, size_t after)
+{
+    o->bytes += after - before;
+    s->bytes += after - before;
+    s->kept[node_position(o->origin.node)] += after - before;
+}
+
+static void set_owed(struct receipt_store *s, uint16_t node, size_t bytes)
+{
+    s->owed_total += bytes - s->owed[node_position(node)];
+    s->owed[node_position(node)] = bytes;
+}
 
 /* ---- the open batch ---- */
 
@@ -67,6 +94,8 @@ void receipts_log(struct group *g, struct receipt_origin origin, struct bytes ea
 {
     struct buf *out = &g->shard->receipts;
     struct open_run *run = &g->leadership.receipt_run;
+    struct receipt_store *s = g->node->replicas.receipts;
+    size_t before = out->size;
     ASSERT(g->leading && g->shard->batch.size);
     if (!out->size || run->boot != origin.boot) {
         *run = (struct open_run){out->size, origin.boot};
@@ -82,6 +111,7 @@ void receipts_log(struct group *g, struct receipt_origin origin, struct bytes ea
     uint32_t size = htole32((uint32_t)(out->size - run->at - RUN_HEAD));
     memcpy(out->data + run->at + RUN_ATTEMPT_AT, &attempt_max, sizeof attempt_max);
     memcpy(out->data + run->at + RUN_SIZE_AT, &size, sizeof size);
+    set_owed(s, origin.node, s->owed[node_position(origin.node)] + out->size - before);
 }
 
 struct bytes receipts_end_batch(struct group *g)
@@ -126,14 +156,18 @@ static struct kept_run *oldest_run(const struct origin_receipts *o)
     return LIST_OF(o->runs.next, struct kept_run, link);
 }
 
+static void free_run(struct receipt_store *s, struct origin_receipts *o, struct kept_run *run)
+{
+    account(s, o, sizeof *run + run->size, 0);
+    list_remove(&run->link);
+    mem_free(run);
+}
+
 static void drop_oldest(struct receipt_store *s, struct origin_receipts *o)
 {
     struct kept_run *run = oldest_run(o);
     if (run->attempt_max > o->dropped) o->dropped = run->attempt_max;
-    o->bytes -= sizeof *run + run->size;
-    s->bytes -= sizeof *run + run->size;
-    list_remove(&run->link);
-    mem_free(run);
+    free_run(s, o, run);
 }
 
 static void drop_origin(struct receipt_store *s, struct group_receipts *k,
@@ -171,8 +205,7 @@ static size_t omit_large_replies(struct receipt_store *s, struct origin_receipts
     *smaller = (struct kept_run){
         .position = run->position, .attempt_max = run->attempt_max, .size = rest.size};
     memcpy(smaller->receipts, rest.data, rest.size);
-    o->bytes -= run->size - rest.size;
-    s->bytes -= run->size - rest.size;
+    account(s, o, run->size, rest.size);
     list_push(&run->link, &smaller->link); /* before the run */
     list_remove(&run->link);
     mem_free(run);
@@ -205,6 +238,89 @@ static uint64_t settled_attempt(const struct node *n, struct receipt_origin orig
     return p && p->boot == origin.boot ? p->report.settled_attempt : 0;
 }
 
+/* ---- back pressure ---- */
+
+/* A leader owes at most two windows: one in all, and a fair part of one to each node. A replica
+ * therefore needs one share for all the leaders of its groups. */
+static size_t window_bytes(const struct node *n)
+{
+    uint32_t leaders = n->nodes.peer_count + 1u;
+    if (n->group_count && n->group_count < leaders) leaders = n->group_count;
+    return share_bytes(n) / 2 / leaders;
+}
+
+/* Lowers the bytes that are owed to each node to what is kept or not yet applied, and wakes the
+ * writes that may have waited for that. */
+static void recount_owed(struct node *n)
+{
+    struct receipt_store *s = n->replicas.receipts;
+    size_t kept[NODE_POSITIONS + 1] = {0}, unapplied = 0;
+    bool was_full = s->owed_total > s->window_bytes;
+    s->window_bytes = window_bytes(n);
+    LIST_FOR_EACH (const struct group_receipts, k, &s->groups, link) {
+        struct group *g = k->replica;
+        if (g->id != k->group || !g->leading) continue;
+        unapplied += g->shard->receipts.size + attachments_bytes_of(g);
+        if (was_full) group_signal(g, WAIT_APPLY);
+        LIST_FOR_EACH (const struct origin_receipts, o, &k->origins, link)
+            kept[node_position(o->origin.node)] += o->bytes;
+    }
+    for (uint16_t at = 1; at <= NODE_POSITIONS; at++)
+        if (kept[at] + unapplied < s->owed[at]) set_owed(s, at, kept[at] + unapplied);
+}
+
+static bool exceeds_fair_part(const struct node *n, uint16_t origin, size_t of_bytes)
+{
+    const struct receipt_store *s = n->replicas.receipts;
+    return s->owed_total > of_bytes &&
+           s->owed[node_position(origin)] * n->nodes.peer_count > of_bytes;
+}
+
+bool receipts_must_wait(const struct node *n, uint16_t origin)
+{
+    return exceeds_fair_part(n, origin, n->replicas.receipts->window_bytes) &&
+           receipts_may_release(n);
+}
+
+struct node_set receipts_to_release(const struct node *n)
+{
+    const struct receipt_store *s = n->replicas.receipts;
+    struct node_set origins = {0};
+    size_t kept_max = share_bytes(n) / 4 / (n->nodes.peer_count + 1u);
+    if (kept_max > RELEASE_BYTES_MAX) kept_max = RELEASE_BYTES_MAX;
+    if ((s->bytes <= kept_max && s->owed_total <= s->window_bytes / 2) || !receipts_may_release(n))
+        return origins;
+    for (uint16_t at = 1; at <= NODE_POSITIONS; at++)
+        if (s->kept[at] > kept_max || exceeds_fair_part(n, at, s->window_bytes / 2))
+            node_set_add(&origins, at);
+    return origins;
+}
+
+static bool is_needed(const struct kept_run *run, const struct open_attempts *open)
+{
+    if (run->attempt_max > open->last) return true;
+    if (!open->count || run->attempt_max < open->attempt[0]) return false;
+    struct wire_reply w;
+    for (struct reader in = reader_of(bytes_of(run->receipts, run->size)); reader_remaining(&in);)
+        if (!wire_get_reply(&in, &w) || receipt_is_needed(open, w.id)) return true;
+    return !run->size; /* the attempts of a missing attachment are unknown */
+}
+
+void receipts_release(struct node *n, struct receipt_origin origin,
+                      const struct open_attempts *open)
+{
+    struct receipt_store *s = n->replicas.receipts;
+    LIST_FOR_EACH (struct group_receipts, k, &s->groups, link)
+        LIST_FOR_EACH (struct origin_receipts, o, &k->origins, link) {
+            if (o->origin.node != origin.node) continue;
+            /* The node's earlier processes have ended. */
+            while (o->origin.boot != origin.boot && o->bytes) drop_oldest(s, o);
+            LIST_FOR_EACH_SAFE (struct kept_run, run, &o->runs, link)
+                if (!is_needed(run, open)) free_run(s, o, run);
+        }
+    recount_owed(n);
+}
+
 void receipts_tick(struct node *n)
 {
     struct receipt_store *s = n->replicas.receipts;
@@ -220,6 +336,7 @@ void receipts_tick(struct node *n)
         if (k->replica->id == k->group && k->replica->px) k->used_at = n->now;
         if (n->now > k->used_at + KEEP_NS) drop_group(s, k);
     }
+    recount_owed(n);
 }
 
 /* ---- keeping ---- */
@@ -267,8 +384,7 @@ static void keep_run(struct node *n, struct group_receipts *k, struct reader *r)
     if (receipts.size) memcpy(run->receipts, receipts.data, receipts.size);
     list_push(&o->runs, &run->link);
     o->added_at = n->now;
-    o->bytes += sizeof *run + run->size;
-    n->replicas.receipts->bytes += sizeof *run + run->size;
+    account(n->replicas.receipts, o, 0, sizeof *run + run->size);
 }
 
 void receipts_on_applied(struct group *g, const struct paxos_entry *e, bool valid)
@@ -289,8 +405,9 @@ void receipts_on_applied(struct group *g, const struct paxos_entry *e, bool vali
     struct reader r = reader_of(attached.size ? attached : value.receipts);
     while (reader_remaining(&r) && !r.bad) keep_run(n, k, &r);
     if (r.bad) k->range.from = e->position;
-    size_t share = n->config.budget_bytes / BUDGET_DIVISOR;
-    while (s->bytes > s->bytes_max || (share && s->bytes > share)) shrink_largest(s);
+    size_t most = share_bytes(n);
+    if (s->bytes > most && receipts_may_release(n) && budget_has(n, 0)) most *= SHARES_MAX;
+    while (s->bytes > most) shrink_largest(s);
 }
 
 void receipts_on_merged(struct group *g)
@@ -331,6 +448,7 @@ size_t receipts_bytes(const struct node *n)
 void receipts_set_limit(struct node *n, size_t bytes_max)
 {
     n->replicas.receipts->bytes_max = bytes_max;
+    n->replicas.receipts->window_bytes = window_bytes(n);
 }
 
 void receipts_init(struct node *n)

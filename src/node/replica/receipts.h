@@ -10,8 +10,10 @@
  * has only their heads, with a size of 0.
  *
  * The kept receipts outlive their replica, and use a bounded part of the memory budget. The store
- * records whatever it drops, so an answer never claims more than it knows. Threading: event loop
- * only. */
+ * records whatever it drops, so an answer never claims more than it knows. Two rules keep it from
+ * dropping any that are needed. A node that keeps many receipts *releases* those whose attempts
+ * their origin no longer awaits. A leader delays the writes of an origin that may still need too
+ * many of its receipts. Threading: event loop only. */
 #ifndef SYNOD_NODE_REPLICA_RECEIPTS_H
 #define SYNOD_NODE_REPLICA_RECEIPTS_H
 
@@ -55,6 +57,19 @@ void receipts_on_applied(struct group *g, const struct paxos_entry *e, bool vali
 void receipts_on_merged(struct group *g);
 /* Drops the receipts that their origins no longer need, and those that are too old. */
 void receipts_tick(struct node *n);
+
+/* Returns true if the cluster version allows releases, and therefore back pressure. */
+static inline bool receipts_may_release(const struct node *n)
+{
+    return receipts_may_attach(n);
+}
+/* Returns the positions of the nodes whose open attempts this node needs to know now. */
+struct node_set receipts_to_release(const struct node *n);
+/* Frees the receipts that the process does not need. */
+void receipts_release(struct node *n, struct receipt_origin origin,
+                      const struct open_attempts *open);
+/* Returns true if a client's write from this node must wait for WAIT_APPLY. */
+bool receipts_must_wait(const struct node *n, uint16_t origin);
 
 /* Appends to `out` the kept runs that may answer the query, each as its entry's position (a varint)
  * and a blob of receipts. Stops after 1 MiB or at a missing attachment, and the result then covers

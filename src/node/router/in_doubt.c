@@ -3,6 +3,7 @@
 #include "base/mem.h"
 #include "node/core/rtt.h"
 #include "node/router/leader_receipts.h"
+#include "node/router/receipt_release.h"
 
 #include <inttypes.h>
 
@@ -173,6 +174,7 @@ bool in_doubt_on_frame(struct peer *p, struct io_conn *conn, struct bytes payloa
 {
     struct reader in = reader_of(payload);
     uint8_t kind = reader_u8(&in);
+    if (kind > FRAME_ANSWER) return receipt_release_on_frame(p, conn, kind, &in);
     uint64_t id = reader_varint(&in);
     if (kind == FRAME_QUERY) return conn == p->in && on_query(p, id, &in);
     return kind == FRAME_ANSWER && conn == p->out && on_answer(p, id, &in);
@@ -285,6 +287,7 @@ static void inquiry_free(struct inquiry *q)
 
 void in_doubt_turn(struct node *n)
 {
+    receipt_release_turn(n);
     LIST_FOR_EACH_SAFE (struct request, r, &n->router.in_doubt, link) join_inquiry(r);
     if (list_empty(&n->router.inquiries)) return;
     LIST_FOR_EACH_SAFE (struct inquiry, q, &n->router.inquiries, link) {

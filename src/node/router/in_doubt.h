@@ -6,6 +6,7 @@
  *
  *   0 (query)    id, group, ballot, first, last, floor     see struct receipt_query
  *   1 (answer)   id, from, through, dropped, end           followed by the output of receipts_find
+ *   2, 3                                                   see receipt_release.h
  *
  * Threading: event loop only. */
 #ifndef SYNOD_NODE_ROUTER_IN_DOUBT_H

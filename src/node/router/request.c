@@ -820,6 +820,14 @@ static enum attempt reject_overdrawn(struct request *r)
     return ATTEMPT_FINISHED;
 }
 
+/* Work that holds locks goes on, because other requests may wait for it. */
+static bool lacks_room_for_receipt(const struct request *r)
+{
+    return r->receipt.boot && r->writes && receipts_must_wait(r->node, r->receipt.node) &&
+           is_for_client(r) && !txn_is_group_command(r->command) && !r->offload.long_running &&
+           !r->staged;
+}
+
 static enum attempt attempt(struct request *r, struct group *g)
 {
     struct node *n = r->node;
@@ -830,6 +838,11 @@ static enum attempt attempt(struct request *r, struct group *g)
         return waits_for(r, g, WAIT_REPLY_CREDIT);
     }
     if (!list_empty(&r->slice.link)) return wait_for_slice(r, g);
+    if (lacks_room_for_receipt(r) && group_serves(g)) {
+        lock_order_leave(&r->lock.claim);
+        group_mark_active(g); /* a release wakes only the groups that have applied an entry */
+        return waits_for(r, g, WAIT_APPLY);
+    }
     bool locked = r->offload.state && offload_has_locks(r, g);
     struct obstacle_query query = {.command = r->command,
                                    .args = &r->args,
