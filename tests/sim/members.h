@@ -219,6 +219,7 @@ struct sim {
     bool stop;                   /* a check has failed, so the run ends */
     bool growing;      /* in SIM_WIDE, the faults and the operator wait for all nodes to join */
     bool faults_ended; /* the fault phase is over */
+    uint64_t relays_due_at; /* from then on, relays must bridge the broken links; 0: never */
     /* The run injects no fault, and no node is drained or removed. Nodes may still join, groups may
      * split, merge and move, and SIM_WITH_UPGRADE restarts each node gracefully, one at a time. */
     bool fault_free;

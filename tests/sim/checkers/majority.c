@@ -52,6 +52,31 @@ bool majority_is_connected(struct sim *s, struct node_set hosts)
     return true;
 }
 
+static bool has_relay(struct sim *s, uint32_t a, uint32_t b)
+{
+    for (uint32_t i = 0; i < s->nodes; i++)
+        if (s->member[i].id && majority_is_connected(s, host_set_with(node_set_of(a), i)) &&
+            majority_is_connected(s, host_set_with(node_set_of(b), i)))
+            return true;
+    return false;
+}
+
+bool majority_can_communicate(struct sim *s, struct node_set hosts)
+{
+    if (majority_is_connected(s, hosts)) return true;
+    if (!s->relays_due_at || world_now(s->w) < s->relays_due_at) return false;
+    for (uint32_t i = 0; i < s->nodes; i++) {
+        if (s->member[i].state != MEMBER_UP && !node_set_has(hosts, i)) continue;
+        if (!majority_is_connected(s, node_set_of(i))) return false;
+        for (uint32_t j = 0; j < s->nodes; j++) {
+            bool is_needed = node_set_has(hosts, i) && node_set_has(hosts, j);
+            if (j != i && (link_is_degraded(s, i, j) || (is_needed && !has_relay(s, i, j))))
+                return false;
+        }
+    }
+    return true;
+}
+
 bool majority_sees_fault(struct sim *s)
 {
     struct node_set members = {0};

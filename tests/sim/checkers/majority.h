@@ -12,6 +12,9 @@
 bool majority_reaches_clients(struct sim *s, uint32_t host);
 /* Returns true if no injected fault affects these nodes or the links among them. */
 bool majority_is_connected(struct sim *s, struct node_set hosts);
+/* Like majority_is_connected. During an outage of single links, a link also counts if a third node
+ * has both ends, and no node that could be chosen for that has a fault. */
+bool majority_can_communicate(struct sim *s, struct node_set hosts);
 /* Returns true if an injected fault affects any member of the cluster, or a link between two. */
 bool majority_sees_fault(struct sim *s);
 /* Returns true if these nodes hold a majority of the replicas of the group with this index, all in

@@ -108,7 +108,8 @@ static struct node_set reachable_hosts(struct sim *s, const struct probe *probe)
 {
     struct node_set reachable = {0};
     for (uint32_t i = 0; i < s->nodes; i++)
-        if (majority_is_connected(s, host_set_with(probe->hosts, i))) node_set_add(&reachable, i);
+        if (majority_can_communicate(s, host_set_with(probe->hosts, i)))
+            node_set_add(&reachable, i);
     return reachable;
 }
 
@@ -135,7 +136,7 @@ static bool awaits_backup_store(const struct sim *s, const struct probe *probe)
 
 static bool probe_must_succeed(struct sim *s, const struct probe *probe, enum probe_kind kind)
 {
-    return majority_reaches_clients(s, probe->host) && majority_is_connected(s, probe->hosts) &&
+    return majority_reaches_clients(s, probe->host) && majority_can_communicate(s, probe->hosts) &&
            majority_must_serve(s, probe->hosts, probe_slot(probe, 0)) &&
            (kind != PROBE_TWO || majority_must_serve(s, probe->hosts, probe_slot(probe, 1))) &&
            !flush_is_in_doubt(s, probe) && !awaits_backup_store(s, probe);

@@ -11,6 +11,7 @@
 
 #define VARIED_NODES_MAX 11     /* the search for a cut tries all subsets of this many nodes */
 #define AIM_TIMEOUT      SECOND /* the wait for a commit */
+#define RELAY_GRACE      (2 * SECOND) /* a probe may wait for the rest of the time to connect */
 #define OVERTIME         (3 * SECOND) /* beyond the bound; earlier faults end during this time */
 
 /* Rates the loss of the nodes in `cut` for the groups in the mask `groups` (sim_group_bit): 0 if no
@@ -53,6 +54,7 @@ static struct node_set draw_cut(struct nemesis *n, uint64_t groups)
 static void outage_ends(struct task *t)
 {
     t->n->outage.active = false;
+    t->n->s->relays_due_at = 0;
 }
 
 static void restart_beside_frozen_nodes(struct task *t)
@@ -101,6 +103,7 @@ static void break_links(struct nemesis *n, uint64_t time)
         count++;
     }
     SIM_COUNT(s, broken_links);
+    s->relays_due_at = world_now(s->w) + RELAY_GRACE;
     for (uint32_t i = 0; i < (count == 3 ? 1 : count); i += 2) {
         nemesis_block_link_for(n, host[i], host[(i + 1) % count], time);
         nemesis_block_link_for(n, host[(i + 1) % count], host[i], time);
@@ -204,7 +207,7 @@ void outage_schedule(struct nemesis *n, uint64_t phase_ns)
     uint64_t needed = AIM_TIMEOUT + progress_bound_ns(s) + OVERTIME;
     uint64_t one_in = s->initial_nodes < 5 ? 6 : s->options.mode == SIM_GENERAL ? 1 : 2;
     bool cuts = roll % one_in == 0, sickens = (roll >> 32) % 6 == 0;
-    n->outage.awaits_seal = s->nodes > 3 && (roll >> 16) % 2;
+    n->outage.awaits_seal = s->nodes > 3;
     if (s->nodes < 3 || !(cuts || sickens) || phase_ns < needed + SECOND) return;
     nemesis_after(n, phase_ns - needed, cuts ? outage_arm : sickness_begins, 0, 0, 0);
 }
