@@ -557,6 +557,25 @@ TEST(a_restarted_leader_votes_after_all_if_a_second_node_is_down)
     cluster_deinit(&f.c);
 }
 
+/* Three election timeouts would be 9 s. */
+TEST(a_restarted_leader_abstains_for_only_one_election_timeout_if_a_second_node_is_down)
+{
+    struct fixture f = {0};
+    cluster_prepare(&f.c, 3, 1, 3);
+    for (uint32_t i = 0; i < 3; i++) {
+        f.c.member[i].config.timing.election_ms = 3000;
+        cluster_start(&f.c, i);
+    }
+    connect_client(&f);
+    client_check(f.k, "SET b " TEXT, "+OK\r\n");
+    cluster_run(&f.c, 50);
+    cluster_kill(&f.c, 3 - f.leader - f.origin);
+    restart_with_unsent_entry(&f);
+    cluster_run(&f.c, 7000);
+    assert_int_not_equal(cluster_leader(&f.c, 0), UINT32_MAX);
+    cluster_deinit(&f.c);
+}
+
 /* ---- ballots and the end of an attempt ---- */
 
 static void transfer(struct fixture *f, struct client *admin, uint32_t to)

@@ -233,12 +233,13 @@ void attachments_note_lost(const struct group *g, const struct paxos_entry *e)
         *lost = (struct paxos_id){.position = e->position, .origin = e->origin};
 }
 
-static bool others_can_elect(const struct group *g)
+static bool others_can_elect(const struct group *g, bool only_reachable)
 {
     uint32_t votes = 0;
     for (int i = 0; i < g->config.count; i++) {
         const struct paxos_member *m = &g->config.member[i];
-        votes += m->replica != g->replica && m->role != PAXOS_LEARNER;
+        votes += m->replica != g->replica && m->role != PAXOS_LEARNER &&
+                 (!only_reachable || node_is_reachable(g->node, m->node));
     }
     return votes >= paxos_quorum_prepare(&g->config);
 }
@@ -248,8 +249,11 @@ paxos_ballot attachments_lost_ballot(const struct group *g)
     const struct node *n = g->node;
     const struct group_attachments *k = find_group(n, g->id);
     if (!k || k->lost.position <= paxos_chosen(g->px)) return 0;
-    if (paxos_ballot_replica(k->lost.origin) != g->replica || !others_can_elect(g)) return 0;
-    uint64_t wait = PEER_CONNECT_NS + ABSTAINED_TIMEOUTS * (n->config.timing.election_ms * MS) +
-                    node_txn_allowance(n);
-    return n->now < n->lifecycle.listening_at + wait ? k->lost.origin : 0;
+    uint64_t connected_at = n->lifecycle.listening_at + PEER_CONNECT_NS + node_txn_allowance(n);
+    uint64_t timeout = n->config.timing.election_ms * MS;
+    /* A member that is still absent is a second failure, and the group must not wait for it. */
+    if (paxos_ballot_replica(k->lost.origin) != g->replica ||
+        !others_can_elect(g, n->now >= connected_at + timeout))
+        return 0;
+    return n->now < connected_at + ABSTAINED_TIMEOUTS * timeout ? k->lost.origin : 0;
 }
