@@ -234,6 +234,15 @@ static uint64_t voter_absent_since(struct node *n)
     return since;
 }
 
+/* No replica checks the keys of a split's upper half until the split is flushed. The damage may
+ * fail that flush, so the repair waits for it only as long as for a voter. */
+static bool has_unflushed_split(const struct node *n)
+{
+    for (uint32_t i = 0; i < n->group_count; i++)
+        if (n->group[i]->shard && shard_has_unflushed_child(n->group[i]->shard)) return true;
+    return false;
+}
+
 static bool may_repair(struct scrub *s)
 {
     struct node *n = s->node;
@@ -244,7 +253,7 @@ static bool may_repair(struct scrub *s)
     if (!s->restart_at) s->restart_at = n->now + 1 + io_random(n->io) % RESTART_DELAY;
     /* A voter that has been absent for long is unlikely to return soon. One that comes and goes
      * must not postpone the repair without end. */
-    uint64_t since = voter_absent_since(n);
+    uint64_t since = has_unflushed_split(n) ? n->now : voter_absent_since(n);
     if (n->now < s->restart_at) return false;
     return !since || n->now >= u64_min(since, s->restart_at) + RESTART_WAIT;
 }
