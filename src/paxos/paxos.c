@@ -146,9 +146,8 @@ struct paxos_cell *paxos_window_replace(struct paxos *px, struct paxos_cell *win
 void paxos_restore_applied(struct paxos *px, uint64_t position, struct paxos_id last_valid)
 {
     ASSERT(!px->started && px->last == 0);
-    ASSERT(last_valid.position <= position);
     px->floor = px->chosen = px->streamed = px->last = px->chosen_hint = position;
-    if (px->known_chosen < position) px->known_chosen = position;
+    px->known_chosen = u64_max(px->known_chosen, u64_max(position, last_valid.position));
     px->last_valid = last_valid;
 }
 
@@ -307,7 +306,7 @@ static void skip_to(struct step_ctx *t, uint64_t position, struct paxos_id last_
     px->last_valid = last_valid;
     if (px->last < position) px->last = position;
     if (px->streamed < position) px->streamed = position;
-    if (px->known_chosen < position) px->known_chosen = position;
+    px->known_chosen = u64_max(px->known_chosen, u64_max(position, last_valid.position));
 }
 
 void paxos_installed(struct paxos *px, uint64_t position, struct paxos_id last_valid,
@@ -315,7 +314,7 @@ void paxos_installed(struct paxos *px, uint64_t position, struct paxos_id last_v
                      const struct paxos_sink *sink)
 {
     struct step_ctx t = {px, sink, 0, 0};
-    ASSERT(px->started && last_valid.position <= position);
+    ASSERT(px->started);
     if (px->role == PAXOS_LEADER) return;
     px->installing = false;
     /* Skip on an equal position too: after a crash during an installation, the position is restored
@@ -649,7 +648,7 @@ void paxos_check(const struct paxos *px)
 {
     /* I5: the window's positions are ordered. */
     ASSERT(px->floor <= px->chosen && px->chosen <= px->streamed && px->streamed <= px->last);
-    ASSERT(px->synced <= px->lsn && px->last_valid.position <= px->chosen);
+    ASSERT(px->synced <= px->lsn && px->last_valid.position <= px->known_chosen);
     ASSERT(px->last - px->floor <= px->capacity);
     /* I6: only a leader retains chosen entries */
     ASSERT(px->role == PAXOS_LEADER || px->floor == px->chosen);

@@ -438,6 +438,10 @@ void paxos_start(struct paxos *px, uint64_t now, uint64_t random, uint64_t lsn_b
  * index and releases earlier entries. It adopts the snapshot's member list `config` if that is
  * newer, and fetches any missing entries on the next tick.
  *
+ * Here and in paxos_restore_applied, `position` may be below the state's, to which `last_valid` and
+ * the member list belong (rule P21). The replica then delivers the entries in between once they are
+ * committed, none of them as a valid DATA entry, and the caller skips them.
+ *
  * After a crash during an installation, call paxos_restore_applied with the index applied when the
  * installation began, then paxos_restore_installing, and then replay the log above that index. */
 void paxos_install_begin(struct paxos *px, const struct paxos_sink *sink);

@@ -1,20 +1,22 @@
 /* The applied record is the value of the engine key `0xffff 'a' group:4`. Numbers are
  * little-endian.
  *
- *   version:1 (6 if there are holes, 5 if there is a follow epoch, 4 if there is a commit
- *   timestamp, otherwise 3), state:1, replica:2
+ *   version:1 (7 if there are holes and an overlap, 6 if there are holes, 5 if there is a follow
+ *   epoch, 4 if there is a commit timestamp, otherwise 3), state:1, replica:2
  *   unless DEAD:
  *     slot_lo:2, slot_hi:2, applied:8, last_valid:8+8, now_ms:8, sealed:8, objid_base:8,
  *     installed:8, checksum:8+8 and recovered_ms:8,
  *     commit_ts:8 (from version 4), follow_epoch:4 (from version 5),
- *     is_receiving:1 and holes blob (in version 6), config_id:8+8, config blob
+ *     is_receiving:1 and holes blob (from version 6), overlap:8 (in version 7),
+ *     config_id:8+8, config blob
  *   then for each slot with keys:
  *     in database 0:      slot:2, varint count
  *     in other databases: slot:2 with bit 15 set, db:1, varint count
  *     if bit 14 of the slot is set, then also: zigzag varint live bytes, and the byte 1
  *
- * A record is valid if its state is known, its replica id is not 0, slot_lo < slot_hi <= 16384, its
- * counts ascend by database and then by slot within the range, and no bytes follow. */
+ * A record is valid if its state is known, its replica id is not 0, slot_lo < slot_hi <= 16384,
+ * overlap <= installed, its counts ascend by database and then by slot within the range, and no
+ * bytes follow. */
 #include "shard/metadata.h"
 #include "base/array.h"
 #include "base/assert.h"
@@ -29,7 +31,7 @@
 #include <stdlib.h>
 
 #define RECORD_VERSION_MIN 3
-#define RECORD_VERSION     6
+#define RECORD_VERSION     7
 #define COUNT_HAS_DB       0x8000
 #define COUNT_HAS_BYTES    0x4000
 
@@ -52,6 +54,7 @@ void shard_record_encode(const struct shard_record *r, struct buf *out)
 {
     ASSERT(r->replica > 0 && r->state >= SHARD_LIVE && r->state <= SHARD_DEAD);
     uint8_t version = r->holes.size ? 6 : r->follow_epoch ? 5 : r->commit_ts ? 4 : 3;
+    if (r->holes.size && r->overlap) version = 7;
     buf_u8(out, version);
     buf_u8(out, r->state);
     buf_u16(out, r->replica);
@@ -71,6 +74,7 @@ void shard_record_encode(const struct shard_record *r, struct buf *out)
     if (version > 3) buf_u64(out, r->commit_ts);
     if (version > 4) buf_u32(out, r->follow_epoch);
     if (version > 5) buf_u8(out, r->is_receiving), buf_blob(out, r->holes);
+    if (version > 6) buf_u64(out, r->overlap);
     put_id(out, r->config_id);
     buf_blob(out, r->config);
 }
@@ -171,9 +175,11 @@ bool shard_record_decode(uint32_t group, struct bytes value, struct shard_record
         if (version > 3) r->commit_ts = reader_u64(&in);
         if (version > 4) r->follow_epoch = reader_u32(&in);
         if (version > 5) r->is_receiving = reader_u8(&in), r->holes = reader_blob(&in);
+        if (version > 6) r->overlap = reader_u64(&in);
         r->config_id = read_id(&in);
         r->config = reader_blob(&in);
         if (r->slot_lo >= r->slot_hi || r->slot_hi > SLOT_COUNT || !holes_valid(r)) return false;
+        if (r->overlap > r->installed) return false;
     }
     *counts = in;
     if (in.bad) return false;
@@ -526,6 +532,7 @@ int shard_recover(struct engine *e, uint32_t group, struct paxos_id config_id, s
         r.config_id = config_id;
         r.config = config;
         r.recovered_ms = now_ms;
+        r.overlap = 0; /* no other replica will send those entries */
         r.follow_epoch = follow_with_unchecked(r.follow_epoch, true);
         shard_record_encode(&r, &one.value);
         buf_append(&one.value, counts.at, reader_remaining(&counts));

@@ -63,6 +63,9 @@ struct shard_record {
     /* Log position of the last installed snapshot, or 0. Entries up to this position in the local
      * write-ahead log may never have been committed. */
     uint64_t installed;
+    /* The number of entries up to `installed` that the replica's log gets too, and may serve
+     * (docs/internals/paxos.md, P21). Only a record with holes stores it. */
+    uint64_t overlap;
     /* An offset that is added to a log entry's position to form unique ids for the collections and
      * long strings that the entry creates. */
     uint64_t objid_base;

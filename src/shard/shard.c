@@ -99,6 +99,7 @@ static void record_encode(const struct shard *s, struct buf *out)
                              .sealed = s->sealed,
                              .objid_base = s->objid_base,
                              .installed = s->installed,
+                             .overlap = s->overlap,
                              .checksum = s->checksum,
                              .recovered_ms = s->recovered_ms,
                              .config_id = s->config_id,
@@ -138,12 +139,24 @@ static void report_children(struct shard_owner *o, uint64_t position)
     }
 }
 
+/* A flush drops the overlap together with the last hole. */
+static void reload_overlap(struct shard *s)
+{
+    struct shard_record r;
+    struct reader counts;
+    bool is_valid = shard_record_decode(s->group, layers_record(s->layers), &r, &counts);
+    ASSERT(is_valid);
+    s->flushed_overlap = r.overlap;
+    s->overlap = u64_min(s->overlap, r.overlap);
+}
+
 static void shard_flush_ended(void *ctx, uint64_t position, int error)
 {
     struct shard_owner *o = ctx;
     if (error == 0) {
         ASSERT(position >= o->shard.flushed);
         o->shard.flushed = position;
+        if (o->shard.flushed_overlap) reload_overlap(&o->shard);
         report_children(o, position);
     }
     o->flushed(o->ctx, &o->shard, error);
@@ -189,6 +202,7 @@ static bool record_decode(struct shard *s, const struct shard_options *options, 
     s->sealed = r.sealed;
     s->objid_base = r.objid_base;
     s->installed = r.installed;
+    s->overlap = s->flushed_overlap = r.overlap;
     s->checksum = r.checksum;
     s->recovered_ms = r.recovered_ms;
     s->config_id = r.config_id;
@@ -1001,7 +1015,8 @@ bool shard_flush(struct shard *s)
 {
     /* Such a shard may be closed at any time. */
     bool flushed_to_seal = s->sealed && s->flushed >= s->sealed;
-    bool has_changed = s->applied != s->flushed || layers_has_unflushed_fill(s->layers);
+    bool has_changed = s->applied != s->flushed || layers_has_unflushed_fill(s->layers) ||
+                       s->overlap != s->flushed_overlap;
     if (layers_flushing(s->layers) || !has_changed || s->state != SHARD_LIVE || flushed_to_seal)
         return false;
     SCOPED_BUF record = {0};

@@ -78,6 +78,8 @@ struct shard {
     uint64_t holes_written_ts;
     uint64_t objid_base;
     uint64_t installed; /* Log position of the last installed snapshot (metadata.h). */
+    /* shard_record.overlap, as it is on disk and as the next flush writes it. */
+    uint64_t flushed_overlap, overlap;
     /* The id of the log entry that set the group's current membership; {0, 0} for the membership
      * with which the cluster was created. */
     struct paxos_id config_id;

@@ -465,6 +465,7 @@ struct snapshot_in *snapshot_in_new(const struct snapshot_in_options *options)
     }
     in->record.replica = in->replica;
     in->record.installed = in->record.applied;
+    in->record.overlap = options->overlap;
     /* A witness will not store these keys. */
     if (options->witness) in->counts = (struct bytes){0};
     keys_slot(&in->lo, in->record.slot_lo);
@@ -507,6 +508,7 @@ static int encode_record(struct snapshot_in *in, struct bytes hole_lo, struct bu
     if (!in->complete) buf_blob(&hole, hole_lo), buf_blob(&hole, buf_bytes(&in->hi));
     record.holes = buf_bytes(&hole);
     record.is_receiving = true;
+    record.overlap = u64_min(record.overlap, record.applied - in->watermark); /* INV-SNAPSHOT-2 */
     shard_record_encode(&record, out);
     buf_append_bytes(out, in->counts);
     return in->stored_hi.size ? 0 : shard_records_check(in->engine, &record, 1);

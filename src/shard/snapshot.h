@@ -105,6 +105,8 @@ struct snapshot_in_options {
      * applied position, whichever is higher, is stored when the installation begins, so that the
      * replica never installs an older snapshot. */
     uint64_t watermark;
+    /* The shard_record.overlap of a new state with holes. It is cut off at the watermark. */
+    uint64_t overlap;
     size_t ingest_bytes; /* Bytes to buffer per ingestion; 0 selects SNAPSHOT_INGEST_BYTES. */
     /* Called with 0 once the replica is ready to accept chunks. After a negative errno, nothing has
      * changed:

@@ -496,3 +496,124 @@ TEST(a_replica_that_is_too_far_behind_keeps_its_rows_until_their_replacements_ar
     AWAIT(&c, is_healthy_voter(&c, node) && has_same_rows(&c, leader, node));
     cluster_deinit(&c);
 }
+
+/* ---- the sender of a partial snapshot is lost (docs/internals/paxos.md, P21) ---- */
+
+struct roles {
+    uint32_t sender, receiver, other;
+};
+
+/* The receiver falls behind the log. The other followers then stop with a last write that they have
+ * accepted, but do not know to be chosen. The sender flushes that write. */
+static struct roles flush_beyond_the_followers(struct cluster *c, uint32_t nodes)
+{
+    start(c, nodes);
+    uint32_t leader = cluster_leader(c, 0);
+    struct roles r = {leader, (leader + 1) % nodes, (leader + 2) % nodes};
+    cluster_kill(c, r.receiver);
+    struct client *k = client_open(c, r.sender);
+    for (int i = 0; i < KEYS; i++) client_sendf(k, FILL_STRING "new%d %d", i, VALUE_BYTES);
+    for (int i = 0; i < KEYS; i++) client_expect(k, ":500\r\n");
+    for (int i = 0; i < 5; i++) write_keys(c, r.sender), flush_all(c);
+    client_check(k, "SET last 1", "+OK\r\n");
+    for (uint32_t i = 0; i < nodes; i++)
+        if (i != r.sender && i != r.receiver) cluster_kill(c, i);
+    flush_now(c);
+    run(c, 50);
+    return r;
+}
+
+static void receive_a_part(struct cluster *c, struct roles r)
+{
+    node_limit_snapshots(c->member[r.sender].node, DATA_BYTES / 4);
+    cluster_start(c, r.receiver);
+    AWAIT(c, bytes_sent(c) > DATA_BYTES / 4);
+}
+
+/* The sender restarts, and then needs the partial replica for every write. */
+static void write_through_a_partial_replica(struct cluster *c, struct roles r)
+{
+    receive_a_part(c, r);
+    cluster_kill(c, r.sender), cluster_start(c, r.sender);
+    node_limit_snapshots(c->member[r.sender].node, DATA_BYTES / 200);
+    AWAIT(c, cluster_leader(c, 0) == r.sender);
+    client_check(client_open(c, r.sender), "SET last 2", "+OK\r\n");
+}
+
+static void lose_the_sender(struct cluster *c, struct roles r)
+{
+    cluster_kill(c, r.sender);
+    cluster_kill(c, r.receiver), cluster_start(c, r.receiver);
+    assert_true(replica_on(c, r.receiver)->shard->is_receiving);
+    for (uint32_t i = 0; i < c->nodes; i++)
+        if (i != r.sender && i != r.receiver) cluster_start(c, i);
+}
+
+static void expect_recovery(struct cluster *c, struct roles r, const char *last)
+{
+    AWAIT(c, cluster_leader(c, 0) != UINT32_MAX);
+    client_check(client_open(c, r.other), "GET last", last);
+    AWAIT(c, is_healthy_voter(c, r.receiver) && has_same_rows(c, r.other, r.receiver));
+    cluster_deinit(c);
+}
+
+TEST(a_group_recovers_if_the_sender_of_a_partial_snapshot_is_lost)
+{
+    struct cluster c;
+    struct roles r = flush_beyond_the_followers(&c, 3);
+    receive_a_part(&c, r);
+    lose_the_sender(&c, r);
+    expect_recovery(&c, r, "$1\r\n1\r\n");
+}
+
+TEST(a_partial_replica_does_not_reject_every_candidate_among_five_voters)
+{
+    struct cluster c;
+    struct roles r = flush_beyond_the_followers(&c, 5);
+    receive_a_part(&c, r);
+    lose_the_sender(&c, r);
+    expect_recovery(&c, r, "$1\r\n1\r\n");
+}
+
+TEST(writes_that_a_partial_replica_has_acknowledged_survive_the_loss_of_the_sender)
+{
+    struct cluster c;
+    struct roles r = flush_beyond_the_followers(&c, 3);
+    write_through_a_partial_replica(&c, r);
+    for (int i = 0; i < 3; i++) write_keys(&c, r.sender), flush_all(&c);
+    lose_the_sender(&c, r);
+    expect_recovery(&c, r, "$1\r\n2\r\n");
+}
+
+TEST(a_partial_replica_keeps_the_log_for_an_absent_voter_even_if_its_disk_fills_up)
+{
+    struct cluster c;
+    SCOPED_BUF reply = {0};
+    struct roles r = flush_beyond_the_followers(&c, 3);
+    write_through_a_partial_replica(&c, r);
+    struct world_disk *disk = world_disk(c.w, r.receiver);
+    uint64_t capacity = disk->capacity;
+    disk->capacity -= io_disk_free_bytes(c.member[r.receiver].node->io) - (2u << 20);
+    struct client *k = client_open(&c, r.sender);
+    for (int i = 0; i < 150 && !bytes_starts_with(buf_bytes(&reply), "-"); i++, run(&c, 50)) {
+        client_sendf(k, FILL_STRING "other 20000");
+        (void)client_reply(k, &reply);
+    }
+    disk->capacity = capacity;
+    lose_the_sender(&c, r);
+    expect_recovery(&c, r, "$1\r\n2\r\n");
+}
+
+/* After its restart, the sender does not know how far the absent follower is. */
+TEST(a_partial_replica_skips_the_entries_that_only_the_lost_sender_had_kept)
+{
+    struct cluster c;
+    struct roles r = flush_beyond_the_followers(&c, 3);
+    cluster_kill(&c, r.sender), cluster_start(&c, r.sender);
+    receive_a_part(&c, r);
+    lose_the_sender(&c, r);
+    struct group *receiver = replica_on(&c, r.receiver), *other = replica_on(&c, r.other);
+    wal_set_floor(other->node->wal, 0, group_flushed(other) + 1);
+    assert_in_range(group_flushed(other), paxos_chosen(receiver->px) + 1, receiver->installed - 1);
+    expect_recovery(&c, r, "$1\r\n1\r\n");
+}

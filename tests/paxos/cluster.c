@@ -135,10 +135,22 @@ static void check_config(struct replica *r, const struct paxos_effect *fx, bool 
         violate(r->world, "replicas disagree on whether a CONFIG entry is valid");
 }
 
+/* Checks an entry that the replica's snapshot includes (P21). */
+static void check_overlap(struct cluster *c, const struct paxos_effect *fx)
+{
+    const struct paxos_entry *e = fx->entry;
+    if (e->kind == PAXOS_DATA && fx->valid) violate(c, "an entry of a snapshot is valid again");
+    if (e->position < POSITIONS_MAX &&
+        (c->truth[e->position].hash != e->hash || c->truth[e->position].origin != e->origin))
+        violate(c, "two different values were chosen at one position");
+}
+
 static void apply(struct replica *r, const struct paxos_effect *fx)
 {
     struct cluster *c = r->world;
     const struct paxos_entry *e = fx->entry;
+    if (e->position <= r->applied && r->applied == r->flushed.applied && r->flushed.overlap)
+        return check_overlap(c, fx);
     if (e->position != r->applied + 1) violate(c, "entries were reported as chosen out of order");
     bool valid = e->kind == PAXOS_DATA && e->base.position == r->last_valid.position &&
                  e->base.origin == r->last_valid.origin;
@@ -357,7 +369,8 @@ static void restore(struct cluster *c, struct replica *r, const struct paxos_sin
     r->applied = r->flushed.applied, r->state = r->flushed.state;
     r->last_valid = r->flushed.last_valid;
     if (r->installing) r->applied = r->install_base, r->last_valid = r->install_valid;
-    paxos_restore_applied(r->px, r->applied, r->last_valid);
+    paxos_restore_applied(r->px, r->applied - (r->installing ? 0 : r->flushed.overlap),
+                          r->last_valid);
     if (r->installing) paxos_restore_installing(r->px);
     for (size_t i = 0; i < r->records; i++) {
         struct record *rec = &r->disk[i];
@@ -479,12 +492,12 @@ static void install_begin(struct replica *r, const struct snapshot *s)
 {
     struct cluster *c = r->world;
     struct paxos_sink sink = sink_of(r);
-    if (r->installing || s->applied <= r->applied || r->durable < r->records) return;
+    if (r->installing || s->applied <= paxos_chosen(r->px) || r->durable < r->records) return;
     paxos_install_begin(r->px, &sink);
     if (!paxos_installing(r->px)) return; /* A leader installs no snapshot. */
     r->installing = true;
-    r->install = *s;
-    r->install_base = r->applied, r->install_valid = r->last_valid;
+    r->install = s->applied > r->applied ? *s : r->flushed;
+    r->install_base = paxos_chosen(r->px), r->install_valid = r->last_valid;
     r->install_at = c->now + prng_below(&c->prng, 200) * MS;
 }
 
@@ -497,12 +510,15 @@ static void install_end(struct replica *r)
     r->installing = false;
     r->applied = s->applied, r->state = s->state, r->last_valid = s->last_valid;
     r->flushed = *s;
-    r->snapshot_position = s->applied;
+    /* Half of the snapshots leave some of their entries to the log (P21). */
+    uint64_t skipped = s->applied - paxos_chosen(r->px);
+    r->flushed.overlap = prng_chance(&c->prng, 500000) ? prng_below(&c->prng, skipped + 1) : 0;
+    r->snapshot_position = s->applied - r->flushed.overlap;
 
     r->flushed.config = *paxos_config(r->px), r->flushed.config_id = paxos_config_id(r->px);
     if (s->config_id.position > r->flushed.config_id.position)
         r->flushed.config = s->config, r->flushed.config_id = s->config_id;
-    paxos_installed(r->px, s->applied, s->last_valid, &s->config, s->config_id, &sink);
+    paxos_installed(r->px, r->snapshot_position, s->last_valid, &s->config, s->config_id, &sink);
     c->installs += 1;
 }
 
@@ -597,7 +613,8 @@ static void tick(struct cluster *c)
                 net_send(c, p);
             }
         /* As in a node, the flushed state is never ahead of the durable log. */
-        if (r->durable == r->records && !r->installing && prng_chance(&c->prng, 20000))
+        if (r->durable == r->records && !r->installing && paxos_chosen(r->px) == r->applied &&
+            prng_chance(&c->prng, 20000))
             r->flushed = (struct snapshot){r->applied, r->state, r->last_valid,
                                            *paxos_config(r->px), paxos_config_id(r->px)};
     }

@@ -26,6 +26,7 @@ struct snapshot {
     struct paxos_id last_valid;
     struct paxos_config config;
     struct paxos_id config_id;
+    uint64_t overlap; /* P21; only in a replica's `flushed` */
 };
 
 struct packet {

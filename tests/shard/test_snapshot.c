@@ -478,6 +478,33 @@ TEST(an_install_never_rolls_a_replica_back_even_after_an_interrupted_install)
     rig_deinit(&r);
 }
 
+/* The WAL may lack the entries up to the watermark, so a restart must not begin below it. */
+TEST(the_overlap_of_a_partial_snapshot_ends_at_the_watermark)
+{
+    struct rig r;
+    rig_init(&r, false);
+    fill(&r.from, 1, 10, 10);
+    struct snapshot_out *out = snapshot_out_new(r.from.shard[1]);
+    site_close_shard(&r.to, 1);
+    struct snapshot_in *in =
+        snapshot_in_new(&(struct snapshot_in_options){.io = &r.to.pool.io,
+                                                      .engine = r.to.engine,
+                                                      .group = 1,
+                                                      .replica = 4,
+                                                      .mode = SNAPSHOT_HEADER_ONLY,
+                                                      .header = snapshot_out_header(out),
+                                                      .watermark = 6,
+                                                      .overlap = 9,
+                                                      .begun = site_completed,
+                                                      .ctx = &r.to});
+    pool_finish(&r.to.pool);
+    assert_int_equal(site_finish(&r.to, in), 0);
+    assert_int_equal(site_open_shard(&r.to, 1)->flushed_overlap, 10 - 6);
+    snapshot_in_free(in);
+    snapshot_out_free(out);
+    rig_deinit(&r);
+}
+
 /* The snapshot's slots may differ from the replica's, because the replica may have missed splits
  * and merges. */
 TEST(an_install_wipes_the_slots_it_had_and_the_slots_it_gets)

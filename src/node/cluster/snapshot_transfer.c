@@ -20,6 +20,8 @@
  *
  * If either side restarts, or the sender cannot read its rows, the receiver keeps what it has. It
  * applies the log from there, and its repair fetches the rest from any replica (groups/repair.h).
+ * Such a receiver can neither lead nor send a snapshot, so its log also gets the snapshot's last
+ * entries, which a majority may not know to be chosen (docs/internals/paxos.md, P21).
  *
  * The shard layer ingests the rows on the receiver (shard/snapshot.h). The receiver's
  * acceptor keeps voting meanwhile. A witness needs only the header. */
@@ -60,7 +62,7 @@ struct sending {
     struct group *group;
     uint16_t node, replica;
     struct snapshot_out *out;
-    uint64_t id, position;
+    uint64_t id, position, overlap;
     uint64_t sent, acked; /* counts of chunks */
     uint64_t begin_at, begin_acked_at, progress_at, next_at;
     uint64_t advanced_at; /* unlike progress_at, it ignores signs of life */
@@ -116,7 +118,7 @@ uint64_t transfer_floor(const struct group *g)
     uint64_t floor = UINT64_MAX;
     for (int i = 0; i < GROUP_PEERS && g->transfer.active; i++) {
         const struct group_peer *gp = &g->peer[i];
-        uint64_t has = gp->sending ? gp->sending->position : gp->chosen;
+        uint64_t has = gp->sending ? gp->sending->position - gp->sending->overlap : gp->chosen;
         if ((gp->sending || gp->catch_up_check_at) && has + 1 < floor) floor = has + 1;
     }
     return floor;
@@ -147,6 +149,7 @@ static void send_begin(struct sending *s)
                   &(struct wire_snap){.group = s->group->id,
                                       .replica = s->replica,
                                       .id = s->id,
+                                      .sequence = s->overlap,
                                       .bytes = snapshot_out_header(s->out)});
 }
 
@@ -284,6 +287,19 @@ static void free_abandoned_slot(struct node *n)
     }
 }
 
+/* Returns the number of entries up to `position` that a majority may not know to be chosen, as far
+ * as the WAL can supply them. A majority has accepted `position`, which bounds that number (P12).
+ */
+static uint64_t overlap_for(struct group *g, const struct group_peer *gp, uint64_t position)
+{
+    struct node *n = g->node;
+    uint64_t first = wal_first_readable(n->wal, g->id);
+    if (!repair_is_supported(n) || node_row(n, gp->node)->witness || !first) return 0;
+    uint64_t known = u64_min(position, u64_max(first - 1, group_majority_durable(g)));
+    uint64_t overlap = u64_min(position - known, PAXOS_ENTRIES_MAX);
+    return position - overlap < gp->unreadable_at ? 0 : overlap;
+}
+
 static void send_start(struct group *g, struct group_peer *gp)
 {
     struct node *n = g->node;
@@ -316,6 +332,7 @@ static void send_start(struct group *g, struct group_peer *gp)
     s->out = out;
     s->id = io_random(n->io) | 1;
     s->position = snapshot_out_position(out);
+    s->overlap = overlap_for(g, gp, s->position);
     s->progress_at = s->advanced_at = s->began_at = s->logged_at = n->now;
     ASSERT(!gp->sending);
     gp->sending = s;
@@ -388,7 +405,7 @@ static void on_transfer_ended(struct group *g, struct group_peer *gp, bool insta
     gp->snapshot_retry_at = n->now + RETRY_AFTER;
     gp->needs_snapshot &= !installed;
     if (installed) {
-        if (s->position > gp->chosen) gp->chosen = s->position;
+        gp->chosen = u64_max(gp->chosen, s->position - s->overlap);
         if (s->accepted)
             group_log(n, g->id, GROUP_EVENT_TRANSFER,
                       "node %u has installed the snapshot: %" PRIu64 " bytes in %" PRIu64 " s",
@@ -468,7 +485,7 @@ struct installing {
     uint16_t from;
     uint64_t id;
     uint64_t sequence; /* number of chunks ingested */
-    uint64_t position, bytes;
+    uint64_t position, overlap, bytes;
     uint64_t began_at, signal_at; /* signal_at: when to send BUSY or STALLED next */
     uint64_t received_at; /* of the last frame, or when the last step ended if that was later */
     int percent;
@@ -695,6 +712,7 @@ static void install_start(struct installing *i)
                                                       .mode = i->mode,
                                                       .header = buf_bytes(&i->header),
                                                       .watermark = paxos_chosen(g->px),
+                                                      .overlap = i->overlap,
                                                       .ingest_bytes = 4 * n->config.snapshot_chunk,
                                                       .begun = install_begun,
                                                       .ctx = i});
@@ -726,6 +744,24 @@ static bool handle_repeated_begin(struct group *g, uint16_t from, uint64_t id)
     return g->transfer.installing;
 }
 
+/* Handles a snapshot that is no newer than the replica's state. The replica may still need entries
+ * of its overlap that this sender lacks. Returns false if it must install the snapshot for that. */
+static bool handle_old_snapshot(struct group *g, uint16_t from, const struct wire_snap *w,
+                                uint64_t position)
+{
+    uint64_t log_start = position - w->sequence, chosen = paxos_chosen(g->px);
+    if (paxos_installing(g->px) || position > u64_max(chosen, g->installed)) return false;
+    if (log_start <= chosen) {
+        send_ack(g, from, w->id, 0, WIRE_SNAP_DONE, (struct bytes){0});
+        return true;
+    }
+    if (position == g->installed && g->shard->sealed) return false; /* it cannot be flushed */
+    /* The flush leads to group_skip_to_log_start, and the sender repeats SNAP_BEGIN. */
+    g->shard->overlap = u64_min(g->shard->overlap, g->installed - log_start);
+    (void)group_flush(g);
+    return true;
+}
+
 void transfer_on_begin(struct peer *p, struct bytes payload)
 {
     struct node *n = p->node;
@@ -735,15 +771,14 @@ void transfer_on_begin(struct peer *p, struct bytes payload)
     if (!g || !g->px || g->lifecycle.dropping || w.replica != g->replica ||
         handle_repeated_begin(g, p->id, w.id))
         return;
-    if (!snapshot_header_read(g->id, w.bytes, &r)) {
+    if (!snapshot_header_read(g->id, w.bytes, &r) || w.sequence > r.applied) {
         n->stats.bad_frames++;
         return;
     }
     /* The sender is a member that an unsafe recovery has given up. */
     if (g->shard && g->shard->recovered_ms > r.recovered_ms && r.applied > paxos_chosen(g->px))
         return;
-    if (!paxos_installing(g->px) && r.applied <= paxos_chosen(g->px))
-        return send_ack(g, p->id, w.id, 0, WIRE_SNAP_DONE, (struct bytes){0});
+    if (handle_old_snapshot(g, p->id, &w, r.applied)) return;
     /* Reject a snapshot that is too old for the log to continue from. Also reject one instead of
      * queueing it when all installation slots are busy, because those installations may be waiting
      * for the sender's slots. */
@@ -756,6 +791,7 @@ void transfer_on_begin(struct peer *p, struct bytes payload)
     i->from = p->id;
     i->id = w.id;
     i->position = r.applied;
+    i->overlap = w.sequence;
     i->received_at = i->began_at = n->now;
     buf_append_bytes(&i->header, w.bytes);
     list_init(&i->queue);

@@ -145,7 +145,8 @@ void groups_check(struct node *n)
         if (n->lifecycle.active) {
             paxos_check(g->px);
             ASSERT(!g->shard || paxos_chosen(g->px) == g->shard->applied || g->broken ||
-                   g->rebuild.suspect == REPLICA_LOST);
+                   g->rebuild.suspect == REPLICA_LOST ||
+                   (paxos_chosen(g->px) < g->installed && g->shard->applied == g->installed));
             ASSERT(!g->leading || paxos_role(g->px) == PAXOS_LEADER);
         }
         if (g->shard) shard_check(g->shard);

@@ -133,7 +133,10 @@ static void learn_done(void *ctx, struct wal_read *r, const struct wal_record *r
     if (gp && !count && g->px) {
         gp->catch_up = (struct catch_up){0};
         /* the WAL has a gap: only older entries remain */
-        if (!r->may_retry) group_peer_needs_snapshot(g, gp);
+        if (!r->may_retry) {
+            gp->unreadable_at = r->position;
+            group_peer_needs_snapshot(g, gp);
+        }
     } else if (count && g->px && g->replica == l->from) {
         size_t bytes = learn_send(l, records, count) + count * sizeof(struct paxos_entry);
         pace_settle(g->node, l->node, r->bytes_max, bytes);

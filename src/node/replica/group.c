@@ -241,6 +241,7 @@ static void fx_chosen(struct group *g, const struct paxos_effect *fx)
     if (tracing(g)) trace_chosen(g, e->position);
     if (e->position == g->sample.position) sample_chosen(g);
     bool can_apply = !g->broken && g->rebuild.suspect != REPLICA_LOST;
+    if (can_apply && e->position <= g->shard->applied) can_apply = false; /* P21 */
     if (can_apply && (!data || g->node->hooks.replica->can_apply(g, e))) apply(g, e, fx->valid);
     if (fx->take_value) shared_buf_release(e->value);
 }
@@ -622,6 +623,7 @@ static void fetch_while_lacking_data(struct group *g)
  * it when the heartbeats stop. */
 void group_paxos_tick(struct group *g)
 {
+    group_skip_to_log_start(g);
     if (g->node->now >= paxos_deadline(g->px) && may_campaign(g))
         group_step(g, &(struct paxos_event){.type = PAXOS_EV_TICK});
     resign_while_abstaining(g);

@@ -104,6 +104,7 @@ struct group_peer {
     struct catch_up catch_up;
     struct last_learn last_learn;
     struct unserved_fetch unserved;
+    uint64_t unreadable_at;  /* the last position that could not be read from the WAL for it */
     bool reading;            /* log entries are being read from the WAL for it */
     bool needs_snapshot;     /* it needs entries that the WAL no longer has */
     uint64_t create_sent_at; /* when a CREATE frame was last sent to it */
@@ -297,6 +298,12 @@ static inline bool group_has_slot(const struct group *g, int32_t slot)
 static inline uint64_t group_flushed(const struct group *g)
 {
     return g->shard ? g->shard->flushed : 0;
+}
+/* Returns the position after which a restart replays the log. */
+static inline uint64_t group_log_start(const struct group *g)
+{
+    const struct shard *s = g->shard;
+    return !s ? 0 : s->flushed - (s->flushed == s->installed ? s->flushed_overlap : 0);
 }
 /* Returns true if the local replica should give up the leader role, because its data may be damaged
  * and another replica can lead instead. */

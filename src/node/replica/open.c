@@ -109,7 +109,7 @@ bool group_open(struct group *g, const struct shard_record *r, char *error, size
     g->window.capacity = 1;
     g->window.cell = mem_zalloc(g->window.capacity * paxos_cell_size());
     paxos_init(g->px, &options, g->window.cell, g->window.capacity);
-    paxos_restore_applied(g->px, r->applied, r->last_valid);
+    paxos_restore_applied(g->px, g->shard ? group_log_start(g) : r->applied, r->last_valid);
     if (r->state == SHARD_INSTALLING) paxos_restore_installing(g->px);
     g->wal.lsn_synced = 0;
     g->retention.chosen_durable = g->retention.hint_next = g->retention.hint_last = 0;
@@ -122,7 +122,19 @@ bool group_open(struct group *g, const struct shard_record *r, char *error, size
  * They must not be served to followers as chosen (docs/internals/paxos.md). */
 void group_skip_wal_before_snapshot(struct group *g)
 {
-    wal_set_floor(g->node->wal, g->id, g->installed + 1);
+    uint64_t overlap = g->shard ? g->shard->flushed_overlap : 0;
+    wal_set_floor(g->node->wal, g->id, g->installed - overlap + 1);
+}
+
+void group_skip_to_log_start(struct group *g)
+{
+    if (paxos_chosen(g->px) >= group_log_start(g) || paxos_installing(g->px) ||
+        paxos_role(g->px) == PAXOS_LEADER)
+        return;
+    group_skip_wal_before_snapshot(g);
+    paxos_installed(g->px, group_log_start(g), g->shard->last_valid, &g->config, g->config_id,
+                    &(struct paxos_sink){group_emit, g});
+    group_mark_active(g);
 }
 
 void group_install_begin(struct group *g)
@@ -141,7 +153,7 @@ void group_installed(struct group *g, const struct paxos_config *config)
     /* The membership may be newer than the snapshot's state, because the sender may have been
      * created with a later membership than the last one that it applied. The entries in between
      * cannot be followed without it. */
-    paxos_installed(g->px, s->applied, s->last_valid, config, s->config_id,
+    paxos_installed(g->px, group_log_start(g), s->last_valid, config, s->config_id,
                     &(struct paxos_sink){group_emit, g});
     group_config_changed(g);
     g->node->hooks.replica->restart_repair(g);

@@ -77,8 +77,8 @@ static void cancel_install(struct group *g)
         g->node->now < g->rebuild.successor_seen_at + NO_SUCCESSOR_TIMEOUT)
         return;
     struct paxos_config config = g->config;
-    paxos_installed(g->px, s->applied, s->last_valid, &config, g->config_id,
-                    &(struct paxos_sink){group_emit, g});
+    paxos_installed(g->px, u64_min(s->applied, paxos_chosen(g->px)), s->last_valid, &config,
+                    g->config_id, &(struct paxos_sink){group_emit, g});
 }
 
 static void mark_suspect(struct group *g, enum replica_health how, const char *reason)

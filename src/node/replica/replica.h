@@ -251,6 +251,8 @@ void group_install_begin(struct group *g);
 /* Resumes the replica's part in consensus after it has installed a snapshot from the leader. The
  * replica's stored data (its shard) must already be open. */
 void group_installed(struct group *g, const struct paxos_config *config);
+/* Skips the entries that a flush has removed from the overlap (docs/internals/paxos.md, P21). */
+void group_skip_to_log_start(struct group *g);
 
 /* ---- members.c ---- */
 bool group_can_write(struct group *g); /* true if the leader has capacity for another write */

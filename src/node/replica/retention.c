@@ -27,8 +27,7 @@ uint64_t group_durable_chosen(struct group *g)
             g->retention.hint_last > g->retention.chosen_durable ? g->retention.hint_last : 0;
         g->retention.hint_next_lsn = g->retention.hint_last_lsn;
     }
-    return g->retention.chosen_durable > group_flushed(g) ? g->retention.chosen_durable
-                                                          : group_flushed(g);
+    return u64_max(g->retention.chosen_durable, group_log_start(g));
 }
 
 /* Notes that a WAL record with this chosen position was appended. */
@@ -203,7 +202,8 @@ static uint64_t wanted_by(struct group *g, const struct group_peer *gp)
  * A group with a witness keeps the entries for all members. A majority may consist of one data
  * replica and the witness, so if that replica loses its disk, the witness's log is the only source
  * for the other one. So does a damaged replica without a healthy successor, because an absent
- * member may have the last copy of its unreadable keys. */
+ * member may have the last copy of its unreadable keys. So does a voter with a part of a snapshot,
+ * which counts for a majority like a witness. */
 static uint64_t first_required(struct group *g, uint64_t first)
 {
     struct node *n = g->node;
@@ -213,6 +213,7 @@ static uint64_t first_required(struct group *g, uint64_t first)
     else
         group_forget_witness_starts(g);
     bool needs_all = g->rebuild.suspect == REPLICA_DAMAGED && g->rebuild.no_successor;
+    needs_all |= g->shard->is_receiving && paxos_is_voter(g->px);
     if (has_witness(g) || needs_all) has = smaller(has, group_all_durable(g, true));
     return smaller(smaller(first, has + 1), n->hooks.replica->transfer_floor(g));
 }
@@ -221,7 +222,7 @@ void group_update_wal_floor(struct group *g)
 {
     struct node *n = g->node;
     if (!g->shard) return;
-    uint64_t replayed = smaller(g->shard->flushed + 1, log_hooks_needed(g));
+    uint64_t replayed = smaller(group_log_start(g) + 1, log_hooks_needed(g));
     uint64_t required = first_required(g, replayed), floor = required;
     for (int i = 0; i < g->config.count; i++) {
         const struct group_peer *gp = group_peer(g, g->config.member[i].node);
@@ -236,7 +237,7 @@ void group_relieve_wal(struct group *g)
 {
     struct node *n = g->node;
     /* A replica that waits for a snapshot cannot flush the entries that are not chosen yet. */
-    bool is_stuck = !g->shard || (g->shard->flushed == paxos_chosen(g->px) &&
+    bool is_stuck = !g->shard || (g->shard->flushed >= paxos_chosen(g->px) &&
                                   log_hooks_needed(g) > g->shard->flushed);
     group_update_wal_floor(g);
     if (is_stuck) wal_copy_oldest(n->wal, g->id);

@@ -6,9 +6,11 @@
 
 struct wire_snap {
     uint32_t group;
-    uint16_t replica;   /* id of the replica that receives the snapshot */
-    uint64_t id;        /* of this transfer; chosen at random by the sender */
-    uint64_t sequence;  /* chunk number from 1, or 0 in a sign of life; in an ack, see the status */
+    uint16_t replica; /* id of the replica that receives the snapshot */
+    uint64_t id;      /* of this transfer; chosen at random by the sender */
+    /* CHUNK: its number from 1, or 0 in a sign of life. ACK: see the status. BEGIN: the overlap
+     * (shard/metadata.h), which is 0 below CLUSTER_VERSION_HOLES. */
+    uint64_t sequence;
     uint8_t status;     /* enum wire_snap_status; REFUSED in a CHUNK cancels the transfer */
     struct bytes bytes; /* BEGIN: the header; CHUNK: the chunk */
 };
