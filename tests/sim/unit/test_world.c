@@ -482,6 +482,28 @@ TEST(a_shorter_pause_replaces_a_longer_one_also_during_a_stall)
     }
 }
 
+TEST(the_wall_clock_does_not_go_back_if_a_stalled_process_is_restarted)
+{
+    struct toy t = {0};
+    struct world *w = toy_world(8);
+    toy_start(&t, w, 0, false);
+    *world_cpu(w, 0) =
+        (struct world_cpu){.stall_ppm = 1000000, .stall_ns = SECOND, .iteration_ns = 1};
+    world_enter(w, 0);
+    (void)io_now(t.io);
+    int64_t stalled_ms = io_wall_ms(t.io);
+    world_leave(w, 0);
+    assert_true(stalled_ms > WORLD_EPOCH_MS + 1);
+    world_cpu(w, 0)->stall_ppm = 0;
+    toy_kill(&t, WORLD_EXIT);
+    toy_start(&t, w, 0, false);
+    world_enter(w, 0);
+    assert_true(io_wall_ms(t.io) >= stalled_ms);
+    world_leave(w, 0);
+    toy_kill(&t, WORLD_EXIT);
+    world_free(w);
+}
+
 TEST(time_may_pass_between_two_clock_readings_in_one_loop_iteration)
 {
     struct toy t = {0};

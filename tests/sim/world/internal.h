@@ -34,6 +34,9 @@ struct host {
 
     uint64_t paused_until; /* in the world's time, not the host's clock */
     uint64_t busy_until;
+    /* The latest virtual time at which a process read the wall clock. Its successor starts no
+     * earlier. */
+    uint64_t wall_read_at, starts_at;
     uint64_t busy_ns, cpu_ns; /* total duration of the iterations, with and without their stalls */
     /* The time, in ns, that simulated CPU stalls have added during the host's current event loop
      * iteration. The host is ahead of the simulation's global time by this much. */

@@ -177,6 +177,7 @@ static uint64_t io_now_sim(struct io *io)
 static int64_t io_wall_sim(struct io *io)
 {
     struct host *h = host_of(io);
+    if (h->wall_read_at < h->w->now + h->skew) h->wall_read_at = h->w->now + h->skew;
     return WORLD_EPOCH_MS + (int64_t)((h->w->now + h->skew) / MILLISECOND) + h->wall_offset_ms;
 }
 
@@ -340,7 +341,8 @@ void world_boot(struct world *w, uint32_t host)
     h->running = h->powered = true;
     h->io.client = (struct io_client){0};
     h->paused_until = 0;
-    h->busy_until = w->now;
+    /* A stalled process runs ahead of the world, and may have stored that time before a kill. */
+    h->busy_until = h->starts_at = h->wall_read_at > w->now ? h->wall_read_at : w->now;
     h->trace.count = 0;
     for (uint32_t from = 0; from < w->options.hosts; from++) net_unblocked(w, from, host);
 }
@@ -349,7 +351,7 @@ void world_enter(struct world *w, uint32_t host)
 {
     struct host *h = w->host[host];
     if (h->depth++ == 0) {
-        h->skew = 0;
+        h->skew = h->starts_at > w->now ? h->starts_at - w->now : 0;
         trace_use(&h->trace);
     }
 }
