@@ -8,7 +8,8 @@
 #define HEADER_ROW      0
 #define PAGE_ROW(page)  (2 * (page) + 2)
 #define DELTA_ROW(page) (2 * (page) + 3)
-#define ITEM_NS         200 /* for the hash and the probes of an item, without rows */
+#define ITEM_NS         100 /* for the hash and the reply of an item */
+#define PROBE_NS        20  /* without its rows, which a cached or an empty page does not have */
 #define PAGE_NS         500 /* for each page of a long read or write, including its row */
 
 /* ---- rows ---- */
@@ -193,6 +194,7 @@ static bool part_has(struct bloom_filter *f, const struct bloom_part *p, uint64_
     bool missed = false;
     for (uint32_t i = 0, end = p->hashes; i < end; i++) {
         bool had_missed = missed;
+        if (!view_work(f->view, PROBE_NS)) return false;
         if (!bit_is_set(f, first_bit + bloom_probe(p, hash, i), &missed)) return false;
         if (missed && !had_missed && 2 * i + 2 < end) end = 2 * i + 2;
     }

@@ -310,3 +310,17 @@ TEST(a_copy_is_independent_and_a_filter_expires)
     assert_int_equal(world_rows(&w, KEYS_SUB), 0);
     world_deinit(&w);
 }
+
+/* Empty pages and cached ones are probed without a read, which would count as work. */
+TEST(the_probes_of_many_parts_count_as_work)
+{
+    WORLD(w);
+    struct bloom_header empty = {.options = BLOOM_EXACT_SIZE | BLOOM_HASH_64, .expansion = 1};
+    SCOPED_BUF header = buf_copy(bytes_of(&empty, sizeof empty));
+    for (int i = 0; i < 500; i++) assert_true(bloom_header_add_part(&header, 1, 0.1));
+    assert_string_equal(load_chunk(&w, "k", 1, buf_bytes(&header)), "OK");
+    w.limits.work_ns = 50000;
+    EXPECT_RUN(&w, "bf.exists k a", "0");
+    EXPECT_RUN(&w, "bf.mexists k a b c d e f g h", WORLD_REFUSED);
+    world_deinit(&w);
+}
