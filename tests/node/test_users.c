@@ -743,6 +743,20 @@ TEST(replies_that_escape_the_throttle_stop_far_above_maxbytes_if_memory_is_short
     }
 }
 
+TEST(an_overdrawn_user_does_not_wait_for_its_stalled_connections, CI)
+{
+    struct cluster c;
+    struct client *pool[POOL];
+    (void)with_pool(&c, pool);
+    for (int i = 1; i < 8; i++) hold_unread_reply(pool[i]);
+    cluster_run(&c, 20000);
+    c.member[0].node->config.callbacks.resident_bytes = short_of_memory;
+    cluster_run(&c, 1000);
+    client_check(pool[0], "GET other", "$-1\r\n");
+    assert_int_equal(closed_count(&c), 0);
+    cluster_deinit(&c);
+}
+
 /* The owner's read waits until the writers count as stalled, and its COMMIT does not wait. */
 TEST(a_transaction_ends_although_its_users_writes_wait_for_its_lock)
 {

@@ -23,7 +23,7 @@ struct usage {
     uint64_t retained_bytes; /* the part of the total that waiting does not free */
     uint64_t queued_bytes;   /* the part that consists of requests that wait for their first turn */
     uint64_t throttling_bytes; /* the part that consists of replies and writes in flight */
-    uint64_t reply_bytes;      /* all replies and their rows, until the connection has been freed */
+    uint64_t reply_bytes;      /* replies and their rows, except a stalled connection's */
 };
 
 /* A user that has at least one account. It outlives changes of the ACL, unlike struct user. */
@@ -232,6 +232,8 @@ static void account_measure(struct account *a)
         bool awaits_commit = !unread && used.throttling_bytes;
         if (!awaits_commit) used.retained_bytes = used.total_bytes;
         used.throttling_bytes = 0;
+        /* Nothing may ever free these replies, so no command must wait for that. */
+        if (unread && !c->close_reason) used.reply_bytes = 0;
     } else if (a->is_receiving && !has_had_turn(a)) {
         used.queued_bytes = c->conn->input_memory;
     }
