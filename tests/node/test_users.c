@@ -757,6 +757,40 @@ TEST(an_overdrawn_user_does_not_wait_for_its_stalled_connections, CI)
     cluster_deinit(&c);
 }
 
+TEST(a_leader_that_is_short_of_memory_does_not_queue_the_rows_of_all_transactions, CI)
+{
+    enum { READERS = 80 };
+    struct cluster c;
+    struct client *pool[READERS];
+    cluster_prepare(&c, 3, 1, 3);
+    cluster_set_zones(&c, "a,b,c");
+    c.member[0].config.budget_bytes = 128 << 20;
+    for (uint32_t i = 0; i < 3; i++) cluster_start(&c, i);
+    cluster_settle(&c);
+    struct client *admin = client_open(&c, 0), *other = client_open(&c, 1);
+    struct node *n = c.member[0].node;
+    lead_at(&c, admin, 0);
+    client_check(admin, "EVAL \"redis.call('hset', 'big', 'f', ('x'):rep(400000)) return 1\" 0",
+                 ":1\r\n");
+    n->config.callbacks.resident_bytes = short_of_memory;
+    cluster_set_bandwidth(&c, NULL, NULL, 20 * VALUE_BYTES);
+    for (int i = 0; i < READERS; i++) client_check(pool[i] = client_open(&c, 1), "BEGIN", OK);
+    for (int i = 0; i < READERS; i++) client_sendf(pool[i], "HSTRLEN big f");
+    const struct peer *p = node_peer(n, node_id(c.member[1].node));
+    size_t most_bytes = 0;
+    for (int ms = 0; ms < 300; ms++) {
+        cluster_run(&c, 1);
+        most_bytes = u64_max(most_bytes, p->in_chunker.queued_bytes);
+    }
+    assert_in_range(most_bytes, 4 * VALUE_BYTES, 20 * VALUE_BYTES);
+
+    uint64_t began = world_now(c.w);
+    client_check(other, "BEGIN\r\nGET small", OK "$-1\r\n");
+    assert_in_range(world_now(c.w) - began, 0, 500 * MS);
+    for (int i = 0; i < READERS; i++) client_expect(pool[i], ":400000\r\n");
+    cluster_deinit(&c);
+}
+
 /* The owner's read waits until the writers count as stalled, and its COMMIT does not wait. */
 TEST(a_transaction_ends_although_its_users_writes_wait_for_its_lock)
 {

@@ -14,6 +14,9 @@
 
 #define PEER_CREDIT_MAX  (8u << 20) /* bytes; a single reply may exceed it */
 #define BUSY_PEER_CREDIT 4096u      /* for a peer whose connection backlog exceeds IO_OUT_HIGH */
+/* These are fractions of the node's memory budget; see credit_is_backed_up. */
+#define BACKLOG_DIVISOR  16
+#define HEADROOM_DIVISOR 4
 
 /* ---- at the forwarding node ---- */
 
@@ -123,6 +126,17 @@ size_t credit_available(const struct request *r)
     if (!r->origin.conn || r->credit.needed || r->credit.bytes == REPLY_MAX) return r->credit.bytes;
     bool busy = io_conn_backlog(r->origin.conn) > IO_OUT_HIGH;
     return busy && r->credit.bytes > BUSY_PEER_CREDIT ? BUSY_PEER_CREDIT : r->credit.bytes;
+}
+
+bool credit_is_backed_up(const struct request *r)
+{
+    const struct peer *p = r->origin.conn ? node_peer(r->node, r->origin.node) : NULL;
+    if (!p) return false;
+    uint64_t budget = r->node->config.budget_bytes;
+    size_t unsent_bytes =
+        p->in_frames.size + p->in_chunker.queued_bytes + io_conn_backlog(r->origin.conn);
+    return unsent_bytes > budget / BACKLOG_DIVISOR &&
+           !budget_has(r->node, budget / HEADROOM_DIVISOR);
 }
 
 void credit_request(struct request *r)

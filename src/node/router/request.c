@@ -617,6 +617,22 @@ static uint64_t retry_seed(const struct request *r)
     return hash64(bytes_of(&r->id, sizeof r->id), r->arrived_at) | 1ull << 63;
 }
 
+/* A LOCK has unlimited credit, and its user's `maxbytes` is unknown here. Its rows are therefore
+ * discarded as after a cache miss, if they are large and could only add to a long backlog. */
+static bool rows_must_wait(const struct request *r)
+{
+    return r->command->kind == CMD_IS_LOCK && credit_is_backed_up(r) &&
+           !lock_args_decode(&r->args).page.type;
+}
+
+static enum attempt await_backlog(struct request *r, struct group *g)
+{
+    r->credit.needed = IO_OUT_LOW;
+    lock_order_leave(&r->lock.claim);
+    group_schedule_tick(g, g->node->now + MS);
+    return waits_for(r, g, WAIT_APPLY);
+}
+
 static enum eval_result run(struct request *r, struct group *g, bool cheap_only)
 {
     const struct offload_result *offloaded = offload_result(r);
@@ -627,7 +643,7 @@ static enum eval_result run(struct request *r, struct group *g, bool cheap_only)
         .block = r->misses >= MISSES_MAX || offloaded,
         .first_attempt = r->misses == 0,
         .seed = r->misses ? retry_seed(r) : 0,
-        .reply_credit = credit_available(r),
+        .reply_credit = rows_must_wait(r) ? IO_OUT_LOW : credit_available(r),
         .writer = replica_writer_id(node, r->client ? r->client->id : r->origin.client),
         .long_running = r->offload.long_running,
         .is_pipelined = r->client ? r->seq != r->client->replies.seq : r->receipt.unanswered,
@@ -706,7 +722,10 @@ static enum attempt evaluate(struct request *r, struct group *g)
         if (script_must_pause(r)) return start_offload(r, g);
         r->lock.blocked = true;
         return waits_for(r, g, WAIT_LOCK);
-    case EVAL_NEEDS_CREDIT: credit_request(r); return ATTEMPT_WAITING;
+    case EVAL_NEEDS_CREDIT:
+        if (r->command->kind == CMD_IS_LOCK) return await_backlog(r, g);
+        credit_request(r);
+        return ATTEMPT_WAITING;
     case EVAL_BLOCKED: key_wait_begin(r, g); return ATTEMPT_WAITING;
     case EVAL_RETRY_LATER: return n->view.refused == VIEW_DELAYED ? delay(r, g) : ATTEMPT_WAITING;
     case EVAL_CROSS_GROUP:
@@ -843,6 +862,7 @@ static enum attempt attempt(struct request *r, struct group *g)
         group_mark_active(g); /* a release wakes only the groups that have applied an entry */
         return waits_for(r, g, WAIT_APPLY);
     }
+    if (r->credit.needed && rows_must_wait(r)) return await_backlog(r, g);
     bool locked = r->offload.state && offload_has_locks(r, g);
     struct obstacle_query query = {.command = r->command,
                                    .args = &r->args,

@@ -351,6 +351,9 @@ void credit_refuse(struct peer *p, uint64_t id);
  * reply needs more. */
 size_t credit_available(const struct request *r);
 void credit_request(struct request *r);
+/* Returns true if half of the memory budget is used, and many replies have yet to be sent to the
+ * request's node. A request with unlimited credit should then wait. */
+bool credit_is_backed_up(const struct request *r);
 /* Makes the request wait until the forwarding node has all earlier replies of its client. */
 void credit_await_earlier(struct request *r);
 
