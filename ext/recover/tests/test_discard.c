@@ -175,6 +175,30 @@ TEST(unreadable_rows_of_the_expiry_index_are_written_again_and_cost_no_key)
     lose_rows(3, KEYS_EXPIRY, "\r\n:0\r\n", 0);
 }
 
+static uint64_t scan_without_end(struct engine *e, uint64_t *cursor, uint64_t rate,
+                                 struct engine_damage *damage)
+{
+    (void)e, (void)rate, (void)damage;
+    return *cursor = 1;
+}
+
+/* The pause between two salvages has grown to minutes by then. */
+TEST(the_damage_is_removed_soon_although_a_scan_has_just_passed_it)
+{
+    struct cluster c;
+    SCOPED_BUF reply = {0};
+    start(&c, 1);
+    corrupt(&c, 0, KEYS_META, 5, 7);
+    run(&c, 70000);
+    struct engine *e = c.member[0].node->config.engine;
+    struct engine_ops ops = *e->ops;
+    ops.scrub = scan_without_end;
+    e->ops = &ops;
+    assert_true(bytes_starts_with(discard(&c, "APPLY", &reply), "*"));
+    await_repair(&c);
+    cluster_deinit(&c);
+}
+
 TEST(no_key_is_given_up_while_an_absent_replica_may_have_it)
 {
     struct cluster c;

@@ -602,7 +602,7 @@ void repair_tick(struct group *g)
     if (r->lost.count && r->scrubbed_wipe < g->shard->wiped &&
         g->shard->wiped <= g->shard->flushed) {
         r->scrubbed_wipe = g->shard->wiped; /* The lost keys may be gone. */
-        node_scrub(g->node);
+        scrub_salvage_again(g->node);
     }
     bool is_idle = !r->exchange && !r->cursor.size;
     if (layers_has_unflushed_fill(g->shard->layers) && !layers_flushing(g->shard->layers) &&

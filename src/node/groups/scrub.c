@@ -76,6 +76,12 @@ void node_scrub(struct node *n)
     if (!s->busy) s->cursor = 0;
 }
 
+void scrub_salvage_again(struct node *n)
+{
+    n->storage.scrub->salvage_at = n->now;
+    n->storage.scrub->salvage_pause = SALVAGE_PAUSE;
+}
+
 static void start(struct scrub *s, void (*run)(void *ctx), void (*done)(void *ctx))
 {
     s->busy = true;

@@ -11,5 +11,8 @@ struct node;
 /* Returns true if the node has started with a file that was known to be damaged, and has not found
  * the unreadable keys again yet. They may belong to any of its replicas. */
 bool scrub_has_unlocated_damage(const struct node *n);
+/* Locates the unreadable keys again at once, or shortly after a salvage that is running. Call it
+ * when some of them may have been deleted. */
+void scrub_salvage_again(struct node *n);
 
 #endif
