@@ -179,7 +179,8 @@ int accept_loss(const char *at, bool yes)
     bool has_loss = memchr(l.is_planned, true, SLOT_COUNT);
     if (status == EXIT_DONE && !has_loss && is_damaged)
         status = cli_fail("a repair is unfinished, but no leader reports lost keys; start the "
-                          "nodes that are down, or remove them, and check `synod doctor`");
+                          "nodes that are down, or remove them, free any full disk, and check "
+                          "`synod doctor`");
     if (status == EXIT_DONE && has_loss) status = check_backup(&l, at);
     if (status == EXIT_DONE && has_loss && !confirm(&l, yes))
         status = cli_fail("the loss was not confirmed; nothing was changed");
