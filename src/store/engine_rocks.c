@@ -76,7 +76,6 @@
 #define DROP_DAMAGE_DOUBLINGS 8 /* Until then, an unreadable range of any size is dropped. */
 #define CACHE_SPARE           (32u << 20)
 #define ROW_LARGE             (16u << 10)
-#define DAMAGED_MAX           64u
 #define DAMAGE_MARK           "damaged-" /* Precedes an SST's number in the name of an empty file. */
 #define UNUSED_STORED_KEY     BYTES("\xff\xff\xff~") /* It follows all system keys. */
 #define SALVAGE_STEP_BYTES    (32u << 20)
@@ -137,14 +136,14 @@ struct engine_rocks {
         struct rocks_salvage *scan; /* NULL unless a salvage is in progress. */
         struct bypass *bypass;      /* Its result so far. */
         struct buf keys;            /* Blobs of the stored keys that are yet to be written. */
-        uint64_t file[DAMAGED_MAX];
+        uint64_t file[ROCKS_DAMAGED_MAX];
         uint32_t file_count;
     } salvage;
     _Atomic uint64_t suspect; /* The number of an SST in which a read has failed, or 0. */
     pthread_mutex_t lock;     /* Protects the fields below. */
     uint64_t file_number, ingests, misses, errors, scrubbed;
-    uint64_t key_bytes;            /* The uncompressed size of all stored keys (store_measure). */
-    uint64_t damaged[DAMAGED_MAX]; /* Numbers of the damaged SST files. */
+    uint64_t key_bytes; /* The uncompressed size of all stored keys (store_measure). */
+    uint64_t damaged[ROCKS_DAMAGED_MAX]; /* Numbers of the damaged SST files. */
     uint32_t damaged_count;
     struct bypass *_Atomic bypass; /* Of the last complete salvage, or NULL. */
     size_t joining_bytes;          /* The divided rows that blocking reads are putting together. */
@@ -208,7 +207,7 @@ static void note_suspect(struct engine_rocks *r, const char *text)
 {
     uint64_t file = file_of_error(text);
     pthread_mutex_lock(&r->lock);
-    if (file && damaged_find(r, file) == r->damaged_count && r->damaged_count < DAMAGED_MAX)
+    if (file && damaged_find(r, file) == r->damaged_count && r->damaged_count < ROCKS_DAMAGED_MAX)
         r->suspect = file;
     pthread_mutex_unlock(&r->lock);
 }
@@ -909,24 +908,34 @@ static void reserve_create(const struct engine_rocks *r)
         rocks_fs_grow_reserve(r->fs, affordable >= r->reserve_bytes ? r->reserve_bytes : kept);
 }
 
-static bool has_damage(struct engine_rocks *r)
+static uint32_t list_damaged(void *ctx, uint64_t file[ROCKS_DAMAGED_MAX])
 {
+    struct engine_rocks *r = ctx;
     pthread_mutex_lock(&r->lock);
-    bool damaged = r->damaged_count > 0;
+    uint32_t count = r->damaged_count;
+    memcpy(file, r->damaged, count * sizeof *file);
     pthread_mutex_unlock(&r->lock);
-    return damaged;
+    return count;
 }
 
-/* Returns how many bytes a compaction may write. Returns 0 while a file is damaged, because a
- * compaction that reads that file would fail after most of its work. */
+static bool has_damage(struct engine_rocks *r)
+{
+    return list_damaged(r, (uint64_t[ROCKS_DAMAGED_MAX]){0});
+}
+
+/* Returns how many bytes a compaction may write. */
 static uint64_t compaction_budget(void *ctx)
 {
     struct engine_rocks *r = ctx;
     uint64_t free_bytes = disk_free_bytes(r->path);
     /* The other half is left for flushes and for errors of the estimate. */
-    return has_damage(r) || free_bytes < MANIFEST_RESERVE_BYTES
-               ? 0
-               : (free_bytes - MANIFEST_RESERVE_BYTES) / 2;
+    return free_bytes < MANIFEST_RESERVE_BYTES ? 0 : (free_bytes - MANIFEST_RESERVE_BYTES) / 2;
+}
+
+/* An erasure must rewrite every file, so it waits while one is damaged. */
+static uint64_t erasure_budget(void *ctx)
+{
+    return has_damage(ctx) ? 0 : compaction_budget(ctx);
 }
 
 /* A pruned file frees more space than it takes. It may therefore use most of the space that is kept
@@ -939,7 +948,7 @@ static bool reserve_borrow(void *ctx, uint64_t bytes)
     uint64_t kept = r->reserve_bytes / RESERVE_KEPT_DIVISOR;
     uint64_t needed = bytes + (reserve >= kept ? PRUNE_SPARE_BYTES : MANIFEST_RESERVE_BYTES);
     uint64_t lacking = needed > free_bytes ? needed - free_bytes : 0;
-    if (has_damage(r) || (lacking && lacking + kept > reserve)) return false;
+    if (lacking && lacking + kept > reserve) return false;
     r->reserve_owed_bytes = lacking ? reserve : 0;
     if (lacking) rocks_fs_shrink_reserve(r->fs, reserve - lacking);
     return true;
@@ -1369,7 +1378,7 @@ static bool is_readable(struct engine_rocks *r, struct rocks_view *view, struct 
 }
 
 /* Deleting the keys of a range one by one fails if a part of it is unreadable. Other small ranges
- * must leave room in the map for these, because no garbage is compacted while a file is damaged. */
+ * must leave room in the map for these, because a damaged file keeps its garbage. */
 static bool is_worth_dropping(struct engine_rocks *r, struct rocks_view *view,
                               struct engine_range range)
 {
@@ -1576,7 +1585,7 @@ static void damage_set(struct engine_rocks *r, uint64_t number, bool is_damaged)
     bool was_damaged = i < r->damaged_count;
     if (!is_damaged && was_damaged)
         r->damaged[i] = r->damaged[--r->damaged_count];
-    else if (is_damaged && !was_damaged && i < DAMAGED_MAX)
+    else if (is_damaged && !was_damaged && i < ROCKS_DAMAGED_MAX)
         r->damaged[r->damaged_count++] = number;
     pthread_mutex_unlock(&r->lock);
     if (was_damaged && !is_damaged) bypass_publish(r, NULL);
@@ -2355,7 +2364,7 @@ static void rocks_fatal(void *ctx, const char *why)
 static bool reclaim_start(struct engine_rocks *r, uint32_t pause_ms, char *error, size_t error_size)
 {
     r->erase = rocks_erase_new(&(struct rocks_erase_options){
-        r->db, r->views, r->path, compaction_budget, renew_view, purge, ingest_deletion, r});
+        r->db, r->views, r->path, erasure_budget, renew_view, purge, ingest_deletion, r});
     if (!pause_ms) return true;
     r->reclaim = rocks_reclaim_start(&(struct rocks_reclaim_options){.db = r->db,
                                                                      .fs = r->fs,
@@ -2364,6 +2373,7 @@ static bool reclaim_start(struct engine_rocks *r, uint32_t pause_ms, char *error
                                                                      .files_max = r->files_max / 2,
                                                                      .pause_ms = pause_ms,
                                                                      .budget = compaction_budget,
+                                                                     .list_damaged = list_damaged,
                                                                      .borrow = reserve_borrow,
                                                                      .repay = reserve_repay,
                                                                      .purge = purge,

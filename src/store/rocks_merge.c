@@ -7,10 +7,11 @@
 #define UNIT_FILES 3 /* The usual size of level 0 in a merge, in full files. */
 /* The top level of a long merge has at least this part of its bytes. Its files would otherwise be
  * cut again for each piece. */
-#define TOP_SHARE_DIVISOR 16
-#define IDLE_SIZE_RATIO   2
-#define IDLE_RUNS_MIN     4
-#define PARTIAL_FILES_MIN 4 /* Fewer files of level 0 are not worth rewriting level 1. */
+#define TOP_SHARE_DIVISOR     16
+#define DAMAGED_SHARE_DIVISOR 4 /* See rocks_merge_range_into. */
+#define IDLE_SIZE_RATIO       2
+#define IDLE_RUNS_MIN         4
+#define PARTIAL_FILES_MIN     4 /* Fewer files of level 0 are not worth rewriting level 1. */
 /* A small store has small files, because its disk reserves only a quarter of its size for a
  * compaction, which rewrites whole files. */
 #define STORE_FILES_MIN  16
@@ -346,14 +347,36 @@ uint64_t rocks_merge_range_excess(rocksdb_t *db, const struct rocks_range *range
     return bytes;
 }
 
+static bool cut_and_merge(rocksdb_t *db, const struct piece *p, uint64_t budget_bytes)
+{
+    rocks_pause_compactions(db, true);
+    bool cut = cut_level0(db, p, 2 * budget_bytes) && cut_middle_levels(db, p, 2 * budget_bytes);
+    bool merged = cut && merge_inside(db, p);
+    rocks_pause_compactions(db, false);
+    return merged;
+}
+
 bool rocks_merge_range(rocksdb_t *db, const struct rocks_range *range, uint64_t budget_bytes)
 {
     struct piece p = piece_of(range);
-    rocks_pause_compactions(db, true);
-    bool cut = cut_level0(db, &p, 2 * budget_bytes) && cut_middle_levels(db, &p, 2 * budget_bytes);
-    bool merged = cut && merge_inside(db, &p);
-    rocks_pause_compactions(db, false);
-    return merged;
+    return cut_and_merge(db, &p, budget_bytes);
+}
+
+bool rocks_merge_range_into(rocksdb_t *db, const struct rocks_range *range, int output,
+                            uint64_t budget_bytes)
+{
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(db);
+    struct piece p = piece_of(range);
+    uint64_t above = 0, inside = 0;
+    p.output = output;
+    for (int i = 0; i < file_count(files); i++) {
+        int level = rocksdb_livefiles_level(files, i);
+        if (level <= output && overlaps(files, i, &p))
+            *(level < output ? &above : &inside) += rocksdb_livefiles_size(files, i);
+    }
+    rocksdb_livefiles_destroy(files);
+    return output > 0 && above > inside / DAMAGED_SHARE_DIVISOR &&
+           cut_and_merge(db, &p, budget_bytes);
 }
 
 /* ---- long merges ---- */

@@ -83,7 +83,13 @@ uint64_t rocks_merge_debt(rocksdb_t *db);
  * it. Such files are therefore first cut at the range's bounds, each with at most twice
  * `budget_bytes` of space. Returns false if a step did not fit or failed. */
 bool rocks_merge_range(rocksdb_t *db, const struct rocks_range *range, uint64_t budget_bytes);
-/* Returns the size of the files that this merge rewrites although they extend beyond the range. */
+/* The same for a damaged store, with the level `output` as the last. Garbage that the damage keeps
+ * must not cause the same work again and again, so the merge runs only if the levels above have a
+ * quarter of the output's bytes in the range. */
+bool rocks_merge_range_into(rocksdb_t *db, const struct rocks_range *range, int output,
+                            uint64_t budget_bytes);
+/* Returns the size of the files that rocks_merge_range rewrites although they extend beyond the
+ * range. */
 uint64_t rocks_merge_range_excess(rocksdb_t *db, const struct rocks_range *range);
 
 /* Returns true if the keys of file number `file` of the list reach into the range. */

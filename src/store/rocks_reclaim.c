@@ -7,6 +7,7 @@
 
 #include <errno.h>
 #include <pthread.h>
+#include <stdlib.h>
 #include <time.h>
 
 #define REGION_BYTES (1ull << 30)
@@ -74,6 +75,44 @@ uint64_t rocks_range_bytes(rocksdb_t *db, struct bytes lo, struct bytes hi)
     return bytes;
 }
 
+/* ---- damaged files ---- */
+
+static uint32_t list_damaged(const struct rocks_reclaim *r, uint64_t file[ROCKS_DAMAGED_MAX])
+{
+    return r->options.list_damaged ? r->options.list_damaged(r->options.ctx, file) : 0;
+}
+
+static bool has_damage(const struct rocks_reclaim *r)
+{
+    return list_damaged(r, (uint64_t[ROCKS_DAMAGED_MAX]){0});
+}
+
+/* The budget of the merges that may take any file. One that reads a damaged file would fail after
+ * most of its work. */
+static uint64_t merge_budget(const struct rocks_reclaim *r)
+{
+    return has_damage(r) ? 0 : r->options.budget(r->options.ctx);
+}
+
+/* Returns the deepest level that a merge of the range reaches without reading a damaged file. That
+ * merge may begin with all files of the levels 0 and 1. */
+static int deepest_intact_level(const struct rocks_reclaim *r, const struct rocks_range *range)
+{
+    uint64_t damaged[ROCKS_DAMAGED_MAX];
+    uint32_t count = list_damaged(r, damaged);
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(r->options.db);
+    int deepest = ROCKS_LEVELS - 1;
+    for (int i = 0; i < rocksdb_livefiles_count(files); i++) {
+        int level = rocksdb_livefiles_level(files, i);
+        uint64_t number = strtoull(rocksdb_livefiles_name(files, i) + strlen("/"), NULL, 10);
+        if (level > deepest || (level > 1 && !rocks_merge_overlaps(files, i, range))) continue;
+        for (uint32_t k = 0; k < count; k++)
+            if (damaged[k] == number) deepest = level - 1;
+    }
+    rocksdb_livefiles_destroy(files);
+    return deepest;
+}
+
 /* ---- spans: the keys whose first `bits` bits are those of `lo` ---- */
 
 struct span {
@@ -125,9 +164,10 @@ static void sample_window(struct rocks_reclaim *r, const struct span *window, un
     struct rocks_versions found;
     /* A window that is larger than intended may consist of very large rows. */
     size_t most = window->bytes > 16 * WINDOW_BYTES ? 4 : WINDOW_VERSIONS;
-    if (!rocks_sample_versions(r->options.db, r->options.dead, &window->keys, most, &found))
-        sample->failed = true;
-    if (sample->failed || !found.bytes) return;
+    bool is_read =
+        rocks_sample_versions(r->options.db, r->options.dead, &window->keys, most, &found);
+    sample->failed |= !is_read && !has_damage(r);
+    if (!is_read || !found.bytes) return;
     sample->windows += weight;
     sample->live += weight * (double)found.live_bytes / (double)found.bytes;
     sample->tombstones += weight * (double)found.tombstones / (double)found.bytes;
@@ -190,8 +230,9 @@ static bool compact(struct rocks_reclaim *r, const struct span *span, double kep
     }
     /* The budget is half of the free space. The other half may take the pieces' neighbours. */
     double excess = kept * (double)rocks_merge_range_excess(db, &span->keys);
-    return budget && bytes <= (double)budget && bytes + excess <= 2.0 * (double)budget &&
-           rocks_merge_range(db, &span->keys, budget);
+    if (!budget || bytes > (double)budget || bytes + excess > 2.0 * (double)budget) return false;
+    if (!has_damage(r)) return rocks_merge_range(db, &span->keys, budget);
+    return rocks_merge_range_into(db, &span->keys, deepest_intact_level(r, &span->keys), budget);
 }
 
 static void compact_region(struct rocks_reclaim *r, const struct span *region, double kept,
@@ -316,7 +357,7 @@ static void merge_step(struct rocks_reclaim *r)
     r->merge_requested = false;
     pthread_mutex_unlock(&r->lock);
     enum rocks_merge_result result =
-        rocks_merge_step(r->options.db, &r->long_merges, r->options.budget(r->options.ctx));
+        rocks_merge_step(r->options.db, &r->long_merges, merge_budget(r));
     uint64_t debt_bytes = rocks_merge_debt(r->options.db);
     pthread_mutex_lock(&r->lock);
     r->stats.debt_bytes = debt_bytes;
@@ -355,9 +396,9 @@ static void rewrite_step(struct rocks_reclaim *r)
     r->rewrite_requested = false;
     pthread_mutex_unlock(&r->lock);
     if (o->fs && rocks_fs_plain_bytes(o->fs))
-        result = rocks_merge_encrypt_file(o->db, o->fs, o->budget(o->ctx));
+        result = rocks_merge_encrypt_file(o->db, o->fs, merge_budget(r));
     if (result == ROCKS_MERGE_NOT_NEEDED && o->files_max &&
-        rocks_merge_small_files(o->db, o->files_max, o->budget(o->ctx)))
+        rocks_merge_small_files(o->db, o->files_max, merge_budget(r)))
         result = ROCKS_MERGE_DONE;
     pthread_mutex_lock(&r->lock);
     r->rewrite_requested |= result == ROCKS_MERGE_DONE;
@@ -390,8 +431,7 @@ static uint64_t survey_step(struct rocks_reclaim *r)
     struct survey s = survey_run(r, quiet, disk_full);
     uint64_t cpu_ms = clock_ms(CLOCK_THREAD_CPUTIME_ID) - began_ms - s.other_cpu_ms;
     /* A merge would only fail on the same damage as the survey. */
-    bool merged =
-        quiet && !s.failed && rocks_merge_idle(r->options.db, r->options.budget(r->options.ctx));
+    bool merged = quiet && !s.failed && rocks_merge_idle(r->options.db, merge_budget(r));
     pthread_mutex_lock(&r->lock);
     r->stats.merges += merged;
     r->survey_requested |= s.again || (s.pinned && r->released);

@@ -19,6 +19,9 @@
  * thread then *prunes* single files of the region: it rewrites each without the values that newer
  * files have deleted. That needs space only for the live rows of one file.
  *
+ * A damaged file may stay for ever (G37), and no compaction can read it. The survey then merges
+ * only the levels above it, and prunes the other files. All other merges wait.
+ *
  * The same thread deletes the files of dropped ranges (rocks_views.h), merges the upper levels
  * after flushes (rocks_merge.h), rewrites unencrypted and small files, and runs erasures
  * (rocks_erase.h).
@@ -32,6 +35,8 @@
 #include "store/rocks_fs.h"
 
 #include <rocksdb/c.h>
+
+#define ROCKS_DAMAGED_MAX 64u
 
 struct rocks_erase;
 struct rocks_reclaim;
@@ -49,6 +54,8 @@ struct rocks_reclaim_options {
     /* Returns how many bytes of disk space a compaction may use now. Called on the background
      * compaction thread. */
     uint64_t (*budget)(void *ctx);
+    /* Lists the numbers of the damaged SSTs, and returns their count. May be NULL. */
+    uint32_t (*list_damaged)(void *ctx, uint64_t file[ROCKS_DAMAGED_MAX]);
     /* Makes room for pruning a file down to `bytes`, from the reserve if necessary, or returns
      * false. After success, `repay` restores the reserve. If they are NULL, no file is pruned. */
     bool (*borrow)(void *ctx, uint64_t bytes);

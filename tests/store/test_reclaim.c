@@ -9,6 +9,7 @@
 
 #include <dirent.h>
 #include <errno.h>
+#include <glob.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 
@@ -144,6 +145,51 @@ TEST(a_third_of_the_rows_is_reclaimed_once_the_store_is_quiet)
     ingest(&s, 0, ROWS, 1, ROW_BYTES);
     ingest(&s, 0, ROWS, 3, 8); /* Overwrites the rows instead of deleting them. */
     await_disk_below(&s, 6 * MB);
+    store_deinit(&s);
+}
+
+/* Stores the rows in eight files of the last level, and damages a block of the first. */
+static void store_init_damaged(struct store *s)
+{
+    char pattern[100];
+    glob_t found;
+    uint64_t cursor = 0;
+    store_init(s);
+    for (unsigned i = 0; i < 8; i++) ingest(s, i * ROWS / 8, (i + 1) * ROWS / 8, 1, ROW_BYTES);
+    (void)snprintf(pattern, sizeof pattern, "%s/*.sst", s->dir);
+    assert_int_equal(glob(pattern, 0, NULL, &found), 0);
+    FILE *file = fopen(found.gl_pathv[0], "r+");
+    assert_true(file && fseek(file, MB / 2, SEEK_SET) == 0 && fputs("a bad block", file) >= 0);
+    assert_int_equal(fclose(file), 0);
+    globfree(&found);
+    do (void)s->engine->ops->scrub(s->engine, &cursor, 0, &(struct engine_damage){0});
+    while (cursor);
+}
+
+TEST(overwritten_rows_are_reclaimed_above_a_damaged_file, CI)
+{
+    struct store s;
+    SCOPED_BUF value = {0};
+    store_init_damaged(&s);
+    for (int i = 0; i < 4; i++) ingest(&s, 0, ROWS, 2, ROW_BYTES);
+    assert_true(stat_of(&s, "engine_disk_bytes") > 24 * MB);
+    store_reopen(&s, 1);
+    await_disk_below(&s, 13 * MB);
+    assert_int_equal(engine_get(s.engine, BYTES("k0000001"), true, &value), ENGINE_FOUND);
+    assert_int_equal(stat_of(&s, "engine_files_damaged"), 1);
+    store_deinit(&s);
+}
+
+TEST(a_full_disk_reclaims_deleted_rows_beside_a_damaged_file)
+{
+    struct store s;
+    store_init_damaged(&s);
+    ingest(&s, 0, ROWS, 1, 0);
+    store_reopen(&s, 1);
+    for (int i = 0; i < POLLS_MAX && stat_of(&s, "engine_disk_bytes") >= 2 * MB; i++, usleep(10000))
+        s.engine->ops->reclaim(s.engine);
+    assert_in_range(stat_of(&s, "engine_disk_bytes"), MB, 2 * MB);
+    assert_int_equal(stat_of(&s, "engine_files_damaged"), 1);
     store_deinit(&s);
 }
 
