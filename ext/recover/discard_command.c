@@ -1,6 +1,6 @@
-/* SYNOD DISCARD PLAN|APPLY first end: one step of `synod repair --accept-loss` (README.md).
+/* SYNOD DISCARD PLAN|APPLY start end: one step of `synod repair --accept-loss` (README.md).
  *
- * A step covers the first slots in [first, end) that have lost keys, in one group that this node
+ * A step covers the first slots in [start, end) that have lost keys, in one group that this node
  * leads. The reply is nil if there are none. Otherwise it has the step's first slot, the slot after
  * its last one, the time that a restore point needs to have the keys, the number of lost keys with
  * an unknown name, and the database and the name of each other one. APPLY proposes the step, and
@@ -149,7 +149,7 @@ static void step_take(struct step *s, struct reply *out)
     buf_deinit(&s->discard.named);
 }
 
-/* Returns the group's first slot in [first, end) that has lost keys, or `end`. */
+/* Returns the group's first slot in [start, end) that has lost keys, or `end`. */
 static uint16_t first_lost_slot(struct group *g, uint16_t first, uint16_t end)
 {
     struct discard d = {g->shard, g->leading ? repair_lost(g) : NULL};
@@ -182,8 +182,8 @@ static void local_discard(struct local_context *l)
 static const struct command command_row[] = {
     LOCAL_SUBCOMMAND("discard", "synod", 5, CMD_ADMIN | CMD_NOMULTI | CMD_NOSCRIPT | CMD_NOBEGIN,
                      "cluster", "synod 0.14", "O(N) where N is the number of keys in the slots",
-                     "Gives up unreadable keys for `synod repair`", "<PLAN | APPLY> first end",
-                     .traits = CMD_CHANGES_NODE),
+                     "Gives up unreadable keys for `synod repair`",
+                     "<PLAN | APPLY> start-slot end-slot", .traits = CMD_CHANGES_NODE),
 };
 static const size_t command_count = COUNT_OF(command_row);
 static const struct command_rows discard_commands = {command_row, &command_count};
