@@ -126,7 +126,8 @@ TEST(an_unanswered_handshake_is_repeated_soon_after_the_peer_has_connected)
 
 TEST(a_node_that_receives_nothing_after_a_slow_handshake_becomes_unreachable, CI)
 {
-    for (uint64_t start_us = 0; start_us < 40000; start_us += 500) {
+    /* The pause must begin between the node's HELLO and the reply, which are about 0.2 ms apart. */
+    for (uint64_t start_us = 0; start_us < 40000; start_us += 25 + start_us / 8) {
         struct cluster c;
         cluster_init(&c, 3, 1, 3);
         cluster_kill(&c, 2);

@@ -436,7 +436,11 @@ TEST(a_receiver_that_deletes_its_old_data_for_minutes_is_not_given_up, CI)
     slow_down(&f, f.late, 0, 120000);
     while (!f.c.member[f.late].installs && !slow.wipes) cluster_run(&f.c, 100);
     slow.wipe_ms = 0; /* each further ingestion deletes only a small range */
-    await_caught_up(&f, 200);
+    cluster_run(&f.c, 100000);
+    /* The receiver has queued all chunks, but it will also need the log that the sender retains. */
+    assert_int_equal(f.c.member[f.late].installs, 0);
+    assert_non_null(group_peer(group_at(&f, f.leader), (uint16_t)(f.late + 1))->sending);
+    await_caught_up(&f, 100);
     assert_int_equal(count_sends(&f), 1);
     cluster_deinit(&f.c);
 }
@@ -474,6 +478,7 @@ TEST(a_receiver_rejects_a_second_sender)
     cluster_run(&f.c, 1000);
     assert_int_equal(f.c.member[f.other].sends, 1);
     assert_int_equal(status_number(&f, f.late, "snapshot_from"), f.leader + 1);
+    assert_int_equal(f.c.member[f.late].installs, 0); /* it has not installed a part either */
     cluster_deinit(&f.c);
 }
 
@@ -490,6 +495,39 @@ TEST(a_transfer_continues_by_range_if_its_sender_restarts)
     for (int s = 0; s < 50 && !f.c.member[f.late].repairs; s++) cluster_run(&f.c, 1000);
     assert_int_equal(f.c.member[f.late].repairs, 1);
     assert_int_equal(count_sends(&f), 1);
+    cluster_deinit(&f.c);
+}
+
+static bool votes(const struct fixture *f, uint32_t i)
+{
+    const struct paxos_config *config = &group_at(f, f->other)->config;
+    int at = paxos_config_member(config, (uint16_t)(i + 1));
+    return at >= 0 && config->member[at].role == PAXOS_VOTER;
+}
+
+TEST(a_learner_that_has_its_snapshot_does_not_vote_while_it_lacks_much_log)
+{
+    struct fixture f;
+    const uint32_t learner = 3;
+    cluster_prepare(&f.c, 3, 1, 3);
+    start(&f);
+    client_check(f.k, "SYNOD SET moves-max 0", "+OK\r\n");
+    write_values(&f, "key", 400, 400);
+    uint64_t written = group_at(&f, f.leader)->shard->applied;
+    cluster_join(&f.c, learner, f.other);
+    cluster_run(&f.c, 3000);
+    for (uint32_t i = 0; i < 3; i++) world_link(f.c.w, i, learner)->ns_per_kib = 4 * MILLISECOND;
+    client_sendf(f.k, "SYNOD GROUP MOVE 0 %u 4", f.late + 1);
+    client_expect(f.k, "+OK\r\n");
+    uint32_t lagging_ms = 0;
+    for (int ms = 0; ms < 60000 && !votes(&f, learner); ms += 10) {
+        const struct shard *s = group_at(&f, learner)->shard;
+        if (s && s->applied && s->applied < written) lagging_ms += 10;
+        cluster_run(&f.c, 10);
+    }
+    assert_true(votes(&f, learner));
+    assert_in_range(paxos_chosen(group_at(&f, learner)->px), written - 64, UINT32_MAX);
+    assert_in_range(lagging_ms, 1000, 60000);
     cluster_deinit(&f.c);
 }
 
@@ -510,6 +548,7 @@ TEST(a_replica_is_moved_away_only_after_it_has_sent_its_snapshot, CI)
     cluster_run(&f.c, 5000);
     assert_null(group_at(&f, f.leader)->px);
     assert_int_equal(count_sends(&f), 2); /* to the late node and to the new one */
+    assert_int_equal(f.c.member[f.late].repairs, 0);
     cluster_deinit(&f.c);
 }
 

@@ -168,8 +168,11 @@ TEST(a_replica_moves_within_its_host_but_not_to_the_host_of_another, CI)
     start(&c, "abc", "abc", 1);
     expect(&c, 0, "SYNOD SET moves-max 0", "+OK*");
     expect(&c, 0, "SYNOD GROUP MOVE 0 2 4", "-REFUSED nodes 1 and 4 are lanes of one host*");
-    for (uint32_t round = 0; round < 8; round++) { /* the leader may hand over early */
+    for (uint32_t round = 0; round < 8; round++) {
         uint32_t leader = cluster_leader(&c, 0) + 1, sibling = (leader + 2) % 6 + 1;
+        /* Otherwise the leader usually hands over before its sibling has caught up. */
+        struct node *n = c.member[leader - 1].node;
+        if (round % 2 == 0) n->cluster.leader_balance_at = n->now + 3000 * MILLISECOND;
         struct node_group_view v;
         char line[64];
         snprintf(line, sizeof line, "SYNOD GROUP MOVE 0 %u %u", leader, sibling);

@@ -492,6 +492,12 @@ TEST(a_restarted_node_finds_the_leader_of_a_new_idle_group_at_once, CI)
         world_link(c.w, 0, leader)->blocked = world_link(c.w, leader, 0)->blocked = false;
         cluster_start(&c, 0);
         struct ring_row row;
+        const struct peer *p = node_peer(c.member[0].node, (uint16_t)(leader + 1));
+        world_link(c.w, 0, leader)->drop_ppm = 1000000; /* loses the first request for the map */
+        for (int i = 0; i < 300 && !p->report_at; i++) cluster_run(&c, 10);
+        world_link(c.w, 0, leader)->drop_ppm = 0;
+        assert_non_null(map_get(&p->watch.leads, 5));
+        assert_false(node_ring_row(c.member[0].node, RING_ROW_GROUP, 5, &row));
         for (int i = 0; i < 300 && !node_ring_row(c.member[0].node, RING_ROW_GROUP, 5, &row); i++)
             cluster_run(&c, 10);
         cluster_run(&c, 100);

@@ -244,6 +244,11 @@ TEST(a_pipelined_read_does_not_wait_until_an_open_transaction_ends)
     client_sendf(k, "EXISTS a\r\nINCR b\r\nEXISTS c");
     cluster_run(&c, 1000);
     EXPECT_BYTES(buf_bytes(&k->got), ":0\r\n:2\r\n:0\r\n");
+    /* The MSET keeps the INCR from joining the read, so no batch's deadline ends this wait. */
+    buf_clear(&k->got);
+    client_sendf(k, "EXISTS a\r\nINCR d");
+    cluster_run(&c, 1000);
+    EXPECT_BYTES(buf_bytes(&k->got), ":0\r\n:1\r\n");
     cluster_deinit(&c);
 }
 
