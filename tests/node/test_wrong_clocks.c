@@ -320,11 +320,12 @@ TEST(a_node_that_reaches_one_good_clock_adopts_its_time)
 {
     for (int sign = -1; sign <= 1; sign += 2) {
         struct cluster c;
-        cluster_init(&c, 3, GROUPS, 1);
+        cluster_init_held(&c, 3, GROUPS, 1); /* so that no node relays the broken link */
         world_block(c.w, 1, 2, true);
         world_block(c.w, 2, 1, true);
         restart_with_error(&c, 2, sign * YEAR_MS);
         cluster_run(&c, 5000);
+        assert_false(node_is_reachable(c.member[2].node, 2));
         assert_true(count_led_by(&c, 2));
         struct client *k = client_open(&c, 0);
         set_locks(k, 1000);
