@@ -668,25 +668,28 @@ TEST(a_new_leader_restores_the_locks_of_a_prepared_transaction_in_their_database
     }
 }
 
-/* A write may publish while a transaction on the same name in another database is prepared. */
+/* The message of the later write arrives first, because the coordinator's link is slow. */
 TEST(a_write_in_another_database_does_not_make_the_messages_of_a_transaction_late)
 {
     struct cluster c;
-    SCOPED_BUF storage = {0};
+    uint32_t coordinator = 0;
     cluster_init(&c, 3, 2, 3);
-    struct client *listener = client_open(&c, 0), *k = client_in(&c, 1, 1),
-                  *other = client_in(&c, 2, 2);
+    cluster_run(&c, 2000);
+    client_check(client_open(&c, 0), "SYNOD SET moves-max 0", "+OK\r\n");
+    cluster_join(&c, 3, 0);
+    cluster_run(&c, 3000);
+    while (coordinator == cluster_leader(&c, 0) || coordinator == cluster_leader(&c, 1))
+        coordinator++;
+    struct client *listener = client_open(&c, 3), *k = client_in(&c, coordinator, 1),
+                  *other = client_in(&c, cluster_leader(&c, 0), 2);
     expect_reply_with(listener, "SUBSCRIBE news", "subscribe");
-    for (uint64_t us = 0; us < 4000; us += 100) {
-        client_sendf(
-            k, "EVAL \"redis.call('mset','a',1,'b',1) redis.call('publish','news',1)\" 2 a b");
-        world_run(c.w, world_now(c.w) + us * 1000, NULL);
-        client_sendf(other,
-                     "EVAL \"redis.call('set',KEYS[1],1) redis.call('publish','news',2)\" 1 %s",
-                     us % 200 ? "a" : "b");
-        client_expect(k, NIL);
-        client_expect(other, NIL);
-        for (int i = 0; i < 2; i++) assert_int_equal(client_reply(listener, &storage).data[0], '*');
-    }
+    world_link(c.w, coordinator, 3)->latency_ns = 100 * MILLISECOND;
+    client_sendf(k, "EVAL \"redis.call('mset','a',1,'b',1) redis.call('publish','news',1)\" 2 a b");
+    cluster_run(&c, 20);
+    client_sendf(other, "EVAL \"redis.call('set','b',1) redis.call('publish','news',2)\" 1 b");
+    client_expect(listener, "*3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$1\r\n2\r\n");
+    client_expect(listener, "*3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$1\r\n1\r\n");
+    client_expect(k, NIL);
+    client_expect(other, NIL);
     cluster_deinit(&c);
 }
