@@ -3,13 +3,13 @@
 #include "snapshot_reader.h"
 #include "redis/protocol/reply_parse.h"
 
-TEST(each_field_of_a_hash_is_one_row_wherever_a_batch_ends)
+static void expect_one_row_per_field(int value_bytes)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 3);
     struct client *k[] = {client_open(&c, 0), client_open(&c, 1), client_open(&c, 2)};
     for (int i = 0; i < 100; i++) {
-        client_sendf(k[0], "HSET h field%d %050d", i, i);
+        client_sendf(k[0], "HSET h field%d %0*d", i, value_bytes, i);
         client_expect(k[0], ":1\r\n");
     }
     struct snapshot s = create(k[0]);
@@ -31,4 +31,10 @@ TEST(each_field_of_a_hash_is_one_row_wherever_a_batch_ends)
     assert_int_equal(rows, 100);
     assert_int_equal(calls, 15);
     cluster_deinit(&c);
+}
+
+TEST(each_field_of_a_hash_is_one_row_wherever_a_batch_ends)
+{
+    expect_one_row_per_field(50);  /* read in the order of insertion */
+    expect_one_row_per_field(800); /* beyond COMPACT_BYTES_MAX, so in the order of hashes */
 }
