@@ -3,6 +3,7 @@
 #include "cluster.h"
 
 #include "base/array.h"
+#include "node/core/core.h"
 #include "ring/ring.h"
 #include "ring/slot.h"
 
@@ -518,7 +519,11 @@ TEST(a_candidate_gets_an_attachment_with_the_promise_of_the_former_leader)
     cluster_run(&f.c, 3000); /* the leader steps down, and its connections time out */
     for (uint32_t i = 0; i < 5; i++)
         if (i != f.origin) world_block(f.c.w, f.leader, i, false);
+    /* Through a relay, the client's node would get the replies from the former leader itself. */
+    struct peer *former = node_peer(f.c.member[f.origin].node, (uint16_t)(f.leader + 1));
+    former->dial_at = world_now(f.c.w) + 60000 * MILLISECOND;
     client_expect(f.k, TEXT_REPLY ":1\r\n");
+    assert_false(former->out_ready);
     assert_int_equal(info(f.k, "replies_recovered"), 2);
     cluster_deinit(&f.c);
 }
