@@ -65,6 +65,13 @@ static void withhold_replies(struct fixture *f)
     world_block(f->c.w, f->leader, f->origin, true);
 }
 
+/* Keeps the client's node from reconnecting to the leader through a relay. */
+static void postpone_dial(struct fixture *f)
+{
+    struct node *n = f->c.member[f->origin].node;
+    node_peer(n, (uint16_t)(f->leader + 1))->dial_at = n->now + 60000 * MILLISECOND;
+}
+
 static void kill_leader_soon(struct fixture *f)
 {
     cluster_run(&f->c, 100);
@@ -519,11 +526,9 @@ TEST(a_candidate_gets_an_attachment_with_the_promise_of_the_former_leader)
     cluster_run(&f.c, 3000); /* the leader steps down, and its connections time out */
     for (uint32_t i = 0; i < 5; i++)
         if (i != f.origin) world_block(f.c.w, f.leader, i, false);
-    /* Through a relay, the client's node would get the replies from the former leader itself. */
-    struct peer *former = node_peer(f.c.member[f.origin].node, (uint16_t)(f.leader + 1));
-    former->dial_at = world_now(f.c.w) + 60000 * MILLISECOND;
+    postpone_dial(&f); /* the former leader must not supply the replies itself */
     client_expect(f.k, TEXT_REPLY ":1\r\n");
-    assert_false(former->out_ready);
+    assert_false(node_is_reachable(f.c.member[f.origin].node, (uint16_t)(f.leader + 1)));
     assert_int_equal(info(f.k, "replies_recovered"), 2);
     cluster_deinit(&f.c);
 }
@@ -603,6 +608,7 @@ TEST(a_delayed_write_does_not_run_when_its_leader_is_elected_again)
     client_sendf(f.k, "INCR b");
     transfer(&f, admin, second);
     client_expect(f.k, ":1\r\n");
+    postpone_dial(&f); /* a new connection would replace the one that has the delayed write */
     transfer(&f, admin, f.leader);
     cluster_run(&f.c, 2000);
     client_check(admin, "GET b", "$1\r\n1\r\n");
