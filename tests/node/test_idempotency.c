@@ -387,22 +387,27 @@ TEST(tokens_do_not_disturb_the_order_of_a_connection)
     cluster_deinit(&c);
 }
 
-/* The leader crashes at each step between receiving the pipeline and answering it. */
+/* The leader crashes at each step between receiving the pipeline and answering it. In the last
+ * round, it has committed the write, and all its replies are lost. */
 TEST(a_resent_read_does_not_see_a_later_write_with_a_token)
 {
+    enum { LAST = 60 };
     struct cluster c;
     struct buf reply = {0};
     cluster_init(&c, 3, 1, 3);
-    for (int steps = 0; steps < 60; steps += 2) {
-        uint32_t leader = cluster_leader(&c, 0);
-        struct client *k = client_open(&c, cluster_other(&c, 0));
+    for (int steps = 0; steps <= LAST; steps += 2) {
+        uint32_t leader = cluster_leader(&c, 0), origin = cluster_other(&c, 0);
+        struct client *k = client_open(&c, origin);
         struct client *other = client_open(&c, leader);
         cluster_lose_receipts(&c);
         client_check(other, "PING", "+PONG\r\n");
         client_check(k, "SET a 0", "+OK\r\n");
+        cluster_run(&c, 600); /* the leader delays writes until that receipt is released */
         client_sendf(other, "SET a 0"); /* the read's reply waits for this write */
         client_sendf(k, "GET a\r\nIDEMPOTENT token%d INCR a", steps);
+        world_block(c.w, leader, origin, steps == LAST);
         for (int i = 0; i < steps; i++) world_run(c.w, world_now(c.w) + 100000, NULL);
+        if (steps == LAST) cluster_run(&c, 100);
         cluster_kill(&c, leader);
 
         struct bytes read = client_reply(k, &reply);
@@ -410,6 +415,7 @@ TEST(a_resent_read_does_not_see_a_later_write_with_a_token)
                     bytes_starts_with(read, "-TRYAGAIN"));
         client_expect(k, ":1\r\n");
         client_close(k);
+        world_block(c.w, leader, origin, false);
         cluster_start(&c, leader);
         cluster_settle(&c);
     }
