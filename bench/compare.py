@@ -65,7 +65,7 @@ def write_chart(path, title, names, rows):
         x = left + i * bars_width // len(names)
         parts.append(f'<rect x="{x}" y="32" width="12" height="12" fill="{colour}"/><text x="{x + 17}" y="42">{name}</text>')
     for row, (label, figures) in enumerate(rows.items()):
-        parts.append(f'<text x="10" y="{top + row * row_height + len(names) * bar_height // 2 + 3}">{label}</text>')
+        parts.append(f'<text x="10" y="{top + row * row_height + len(names) * bar_height // 2 + 3}" font-size="11">{label}</text>')
         for i, (figure, colour) in enumerate(zip(figures, colours)):
             y, width = top + row * row_height + i * bar_height, figure * scale
             parts.append(f'<rect x="{left}" y="{y}" width="{width:.0f}" height="{bar_height - 2}" fill="{colour}"/>'
