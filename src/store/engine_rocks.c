@@ -145,7 +145,7 @@ struct engine_rocks {
     uint64_t key_bytes; /* The uncompressed size of all stored keys (store_measure). */
     uint64_t damaged[ROCKS_DAMAGED_MAX]; /* Numbers of the damaged SST files. */
     uint32_t damaged_count;
-    struct bypass *_Atomic bypass; /* Of the last complete salvage, or NULL. */
+    struct bypass *_Atomic bypass; /* The result of the last complete salvage, or NULL. */
     size_t joining_bytes;          /* The divided rows that blocking reads are putting together. */
     pthread_cond_t has_joined;
     char last_error[400];
@@ -1670,7 +1670,7 @@ static bool rocks_suspects_damage(struct engine *e)
 struct salvage_step {
     struct engine_rocks *engine;
     struct range_set *unreadable;
-    int error; /* Of the first write that has failed. */
+    int error; /* The error of the first write that has failed. */
 };
 
 static void salvage_note_key(void *ctx, struct rocks_slice key)
