@@ -23,6 +23,11 @@ static int file_count(const rocksdb_livefiles_t *files)
     return rocksdb_livefiles_count(files);
 }
 
+uint64_t rocks_merge_file_number(const rocksdb_livefiles_t *files, int file)
+{
+    return strtoull(rocksdb_livefiles_name(files, file) + strlen("/"), NULL, 10);
+}
+
 static struct bytes first_key(const rocksdb_livefiles_t *files, int file)
 {
     struct bytes key;
@@ -161,6 +166,26 @@ bool rocks_merge_idle(rocksdb_t *db, uint64_t budget_bytes)
         runs += next > 0;
     }
     bool merged = output && runs >= IDLE_RUNS_MIN && merge_into(db, files, 0, output, NULL);
+    rocksdb_livefiles_destroy(files);
+    return merged;
+}
+
+bool rocks_merge_level0(rocksdb_t *db, uint64_t barrier, uint64_t budget_bytes)
+{
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(db);
+    const char **names = mem_alloc(((size_t)file_count(files) + 1) * sizeof *names);
+    uint64_t bytes = 0, largest = 0;
+    size_t count = 0;
+    for (int i = 0; i < file_count(files) && rocksdb_livefiles_level(files, i) == 0; i++) {
+        names[i] = rocksdb_livefiles_name(files, i);
+        bytes += rocksdb_livefiles_size(files, i);
+        largest = u64_max(largest, rocksdb_livefiles_size(files, i));
+        if (rocks_merge_file_number(files, i) == barrier || bytes > 2 * budget_bytes) break;
+        if (largest <= bytes / 2) count = (size_t)i + 1;
+    }
+    bool merged =
+        count >= PARTIAL_FILES_MIN && rocks_compact_files(db, names, count, 0, UINT64_MAX, NULL);
+    mem_free(names);
     rocksdb_livefiles_destroy(files);
     return merged;
 }

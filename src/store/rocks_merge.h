@@ -56,6 +56,14 @@ enum rocks_merge_result {
  * grows while it waits. */
 enum rocks_merge_result rocks_merge_run(rocksdb_t *db, uint64_t budget_bytes);
 
+/* Merges the newest files of level 0 into one that stays there, for a store whose damage keeps them
+ * from moving down. It takes only files that are newer than the one with the number `barrier`, and
+ * none that is larger than the others together. It may use twice the budget. Returns true if it has
+ * merged any. */
+bool rocks_merge_level0(rocksdb_t *db, uint64_t barrier, uint64_t budget_bytes);
+/* Returns the number in the name of a file. */
+uint64_t rocks_merge_file_number(const rocksdb_livefiles_t *files, int file);
+
 /* The long merges in progress. Each covers only levels above those of the previous one, apart from
  * its output. {0} has none. */
 struct rocks_long_merges {

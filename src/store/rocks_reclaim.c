@@ -94,20 +94,44 @@ static uint64_t merge_budget(const struct rocks_reclaim *r)
     return has_damage(r) ? 0 : r->options.budget(r->options.ctx);
 }
 
+static bool is_damaged(const struct rocks_reclaim *r, const rocksdb_livefiles_t *files, int file)
+{
+    uint64_t damaged[ROCKS_DAMAGED_MAX];
+    for (uint32_t k = list_damaged(r, damaged); k--;)
+        if (damaged[k] == rocks_merge_file_number(files, file)) return true;
+    return false;
+}
+
+/* Returns the number of the newest damaged file in the levels 0 and 1, or 0. No file can leave
+ * level 0 while there is one. */
+static uint64_t level0_barrier(const struct rocks_reclaim *r)
+{
+    if (!has_damage(r)) return 0;
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(r->options.db);
+    uint64_t number = 0;
+    for (int i = 0; !number && i < rocksdb_livefiles_count(files); i++)
+        if (rocksdb_livefiles_level(files, i) <= 1 && is_damaged(r, files, i))
+            number = rocks_merge_file_number(files, i);
+    rocksdb_livefiles_destroy(files);
+    return number;
+}
+
+/* Slower writes would not help the merges that wait for a repair. */
+static uint64_t merge_debt(const struct rocks_reclaim *r)
+{
+    return has_damage(r) ? 0 : rocks_merge_debt(r->options.db);
+}
+
 /* Returns the deepest level that a merge of the range reaches without reading a damaged file. That
  * merge may begin with all files of the levels 0 and 1. */
 static int deepest_intact_level(const struct rocks_reclaim *r, const struct rocks_range *range)
 {
-    uint64_t damaged[ROCKS_DAMAGED_MAX];
-    uint32_t count = list_damaged(r, damaged);
     const rocksdb_livefiles_t *files = rocksdb_livefiles(r->options.db);
     int deepest = ROCKS_LEVELS - 1;
     for (int i = 0; i < rocksdb_livefiles_count(files); i++) {
         int level = rocksdb_livefiles_level(files, i);
-        uint64_t number = strtoull(rocksdb_livefiles_name(files, i) + strlen("/"), NULL, 10);
         if (level > deepest || (level > 1 && !rocks_merge_overlaps(files, i, range))) continue;
-        for (uint32_t k = 0; k < count; k++)
-            if (damaged[k] == number) deepest = level - 1;
+        if (is_damaged(r, files, i)) deepest = level - 1;
     }
     rocksdb_livefiles_destroy(files);
     return deepest;
@@ -294,7 +318,8 @@ static bool prune_file(struct rocks_reclaim *r, const rocksdb_livefiles_t *files
     double share = rocks_prunable_share(o->db, o->dead, name, level);
     double bytes = (1 - share + PRUNE_MARGIN) * (double)rocksdb_livefiles_size(files, file);
     if (share < PRUNE_SHARE_MIN || !o->borrow(o->ctx, (uint64_t)bytes)) return false;
-    bool pruned = rocks_prune_file(o->db, name, level, rocks_file_bytes(o->db));
+    bool pruned =
+        rocks_prune_file(o->db, name, level, level ? rocks_file_bytes(o->db) : UINT64_MAX);
     o->repay(o->ctx);
     return pruned;
 }
@@ -305,6 +330,7 @@ static void prune_stuck_region(struct rocks_reclaim *r, struct survey *s)
 {
     uint64_t began_ms = clock_ms(CLOCK_THREAD_CPUTIME_ID), futile_bytes = 0;
     bool pruned = false;
+    int top = level0_barrier(r) ? 0 : 1;
     rocks_pause_compactions(r->options.db, true);
     const rocksdb_livefiles_t *files = rocksdb_livefiles(r->options.db);
     int count = rocksdb_livefiles_count(files);
@@ -312,7 +338,7 @@ static void prune_stuck_region(struct rocks_reclaim *r, struct survey *s)
     for (int i = 0; i < count && futile_bytes < PRUNE_FUTILE_BYTES_MAX; i++) {
         int file = (first + i) % count;
         uint64_t bytes = rocksdb_livefiles_size(files, file);
-        if (rocksdb_livefiles_level(files, file) == 0 || bytes < GARBAGE_FULL_MIN ||
+        if (rocksdb_livefiles_level(files, file) < top || bytes < GARBAGE_FULL_MIN ||
             !rocks_merge_overlaps(files, file, &s->stuck))
             continue;
         if (prune_file(r, files, file))
@@ -350,15 +376,26 @@ static struct survey survey_run(struct rocks_reclaim *r, bool quiet, bool disk_f
 
 /* ---- the thread ---- */
 
+static enum rocks_merge_result merge_once(struct rocks_reclaim *r)
+{
+    const struct rocks_reclaim_options *o = &r->options;
+    uint64_t barrier = level0_barrier(r);
+    if (!barrier) return rocks_merge_step(o->db, &r->long_merges, merge_budget(r));
+    /* RocksDB's own compaction would claim the files, and fail. */
+    rocks_pause_compactions(o->db, true);
+    bool merged = rocks_merge_level0(o->db, barrier, o->budget(o->ctx));
+    rocks_pause_compactions(o->db, false);
+    return merged ? ROCKS_MERGE_DONE : ROCKS_MERGE_POSTPONED;
+}
+
 /* Runs one merge or one piece of a long merge. Called with the lock held, and releases it
  * meanwhile. */
 static void merge_step(struct rocks_reclaim *r)
 {
     r->merge_requested = false;
     pthread_mutex_unlock(&r->lock);
-    enum rocks_merge_result result =
-        rocks_merge_step(r->options.db, &r->long_merges, merge_budget(r));
-    uint64_t debt_bytes = rocks_merge_debt(r->options.db);
+    enum rocks_merge_result result = merge_once(r);
+    uint64_t debt_bytes = merge_debt(r);
     pthread_mutex_lock(&r->lock);
     r->stats.debt_bytes = debt_bytes;
     r->stats.merges += result == ROCKS_MERGE_DONE;
@@ -529,7 +566,7 @@ void rocks_reclaim_stop(struct rocks_reclaim *r)
 void rocks_reclaim_note_ingest(struct rocks_reclaim *r)
 {
     if (!r) return;
-    uint64_t debt_bytes = rocks_merge_debt(r->options.db);
+    uint64_t debt_bytes = merge_debt(r);
     pthread_mutex_lock(&r->lock);
     r->stats.debt_bytes = debt_bytes;
     r->ingested_ms = clock_ms(CLOCK_MONOTONIC);

@@ -148,22 +148,79 @@ TEST(a_third_of_the_rows_is_reclaimed_once_the_store_is_quiet)
     store_deinit(&s);
 }
 
-/* Stores the rows in eight files of the last level, and damages a block of the first. */
-static void store_init_damaged(struct store *s)
+/* Damages a block of the oldest or the newest file, and lets the scrub find it. */
+static void damage_file(struct store *s, bool newest)
 {
     char pattern[100];
     glob_t found;
     uint64_t cursor = 0;
-    store_init(s);
-    for (unsigned i = 0; i < 8; i++) ingest(s, i * ROWS / 8, (i + 1) * ROWS / 8, 1, ROW_BYTES);
     (void)snprintf(pattern, sizeof pattern, "%s/*.sst", s->dir);
     assert_int_equal(glob(pattern, 0, NULL, &found), 0);
-    FILE *file = fopen(found.gl_pathv[0], "r+");
+    FILE *file = fopen(found.gl_pathv[newest ? found.gl_pathc - 1 : 0], "r+");
     assert_true(file && fseek(file, MB / 2, SEEK_SET) == 0 && fputs("a bad block", file) >= 0);
     assert_int_equal(fclose(file), 0);
     globfree(&found);
     do (void)s->engine->ops->scrub(s->engine, &cursor, 0, &(struct engine_damage){0});
     while (cursor);
+}
+
+/* Stores the rows in eight files of the last level, and damages a block of the first. */
+static void store_init_damaged(struct store *s)
+{
+    store_init(s);
+    for (unsigned i = 0; i < 8; i++) ingest(s, i * ROWS / 8, (i + 1) * ROWS / 8, 1, ROW_BYTES);
+    damage_file(s, false);
+}
+
+/* Fills each level below `level` with a small file, and puts a damaged one of 1 MB above them. */
+static void store_init_damaged_at(struct store *s, int level)
+{
+    store_init(s);
+    for (int i = ROCKS_LEVELS - 1; i > level; i--) ingest(s, 0, ROWS, 1, 8);
+    ingest(s, 0, ROWS, 8, ROW_BYTES);
+    damage_file(s, true);
+}
+
+TEST(overwritten_rows_are_reclaimed_above_a_damaged_file_of_the_top_levels, CI)
+{
+    for (int level = 0; level <= 1; level++) {
+        struct store s;
+        SCOPED_BUF value = {0};
+        store_init_damaged_at(&s, level);
+        store_reopen(&s, 1);
+        for (size_t round = 0; round < 100; round++) {
+            ingest(&s, 0, ROWS, 16, ROW_BYTES - 8 * round);
+            ingest(&s, (unsigned)round * 2 + 1, (unsigned)round * 2 + 2, 1, 0);
+        }
+        await_disk_below(&s, 4 * MB);
+        store_reopen(&s, 0);
+        for (unsigned row = 0; row < ROWS; row++) {
+            char key[16];
+            bool is_deleted = row % 2 && row < 200;
+            if (row % 16 == 8) continue; /* It may be in the bad block. */
+            (void)snprintf(key, sizeof key, "k%07u", row);
+            buf_clear(&value);
+            assert_int_equal(engine_get(s.engine, bytes_str(key), true, &value),
+                             is_deleted ? ENGINE_ABSENT : ENGINE_FOUND);
+            if (!is_deleted) assert_int_equal(value.size, row % 16 ? 8 : ROW_BYTES - 8 * 99);
+        }
+        assert_int_equal(stat_of(&s, "engine_files_damaged"), 1);
+        store_deinit(&s);
+    }
+}
+
+TEST(a_full_disk_reclaims_deleted_rows_above_a_damaged_file_of_level_0, CI)
+{
+    struct store s;
+    store_init_damaged_at(&s, 0);
+    ingest(&s, 0, ROWS, 2, ROW_BYTES);
+    ingest(&s, 0, ROWS, 2, 0);
+    store_reopen(&s, 1);
+    for (int i = 0; i < POLLS_MAX && stat_of(&s, "engine_disk_bytes") >= 2 * MB; i++, usleep(10000))
+        s.engine->ops->reclaim(s.engine);
+    assert_in_range(stat_of(&s, "engine_disk_bytes"), MB, 2 * MB);
+    assert_int_equal(stat_of(&s, "engine_files_damaged"), 1);
+    store_deinit(&s);
 }
 
 TEST(overwritten_rows_are_reclaimed_above_a_damaged_file, CI)
