@@ -368,13 +368,20 @@ static size_t skip_silent(const struct version *v, size_t count, bool *at)
     return last;
 }
 
+/* A version without a write, such as an expiry, counts like its predecessor. */
+static bool precedes_feed(const struct serial_copies *c, const struct version *v)
+{
+    return !v->write || v->write->moment < c->feed_created;
+}
+
 /* Before FEED CREATE has replied, a coordinator may not know of the feed. Its batch then reports
  * only the last version of a key, which G29 allows. */
 static void skip_early_batches(const struct serial_copies *c, const struct version *v, size_t count,
                                bool *at)
 {
-    for (size_t i = 1; i + 1 < count && v[i].write && v[i].write->moment < c->feed_created; i++)
-        at[i] |= at[i - 1] && v[i + 1].write && v[i + 1].write->moment == v[i].write->moment;
+    for (size_t i = 1; i + 1 < count && precedes_feed(c, &v[i]); i++)
+        at[i] |= at[i - 1] && v[i].write && v[i + 1].write &&
+                 v[i + 1].write->moment == v[i].write->moment;
 }
 
 /* Follows the events with the set of the versions at which the feed can be. The last event may be
@@ -386,8 +393,7 @@ static void check_feed(struct serial_copies *c, const struct key *k)
     size_t count = COUNT(struct version, k->versions), events = COUNT(struct feed_event, k->feed);
     int64_t shift_ms = c->h->s->commit_log->shift_ms;
     bool *at = mem_zalloc(count * sizeof *at), matches = true;
-    for (size_t i = 0; i < count && (!v[i].write || v[i].write->moment < c->feed_created); i++)
-        at[i] = true;
+    for (size_t i = 0; i < count && precedes_feed(c, &v[i]); i++) at[i] = true;
     size_t last = skip_silent(v, count, at), done = 0;
     for (; matches && done < events; done++) {
         matches = false;
