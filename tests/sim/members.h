@@ -128,6 +128,8 @@ struct member {
      * start counts (checkers/failover.h). */
     uint64_t needed_at;
     uint32_t other_starts;
+    uint64_t cut_off_at; /* the start of the latest fault that only this node had */
+    bool is_cut_off;
     uint64_t fetch_allowance_ns; /* the highest node_fetch_allowance so far */
     bool has_wrong_option;       /* in its current or last start */
     char exit_message[200];

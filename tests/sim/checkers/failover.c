@@ -3,6 +3,7 @@
 #include "node/core/evaluation.h"
 #include "sim/checkers/majority.h"
 #include "node/core/core.h"
+#include "node/router/deadline.h"
 
 /* An earlier fault may leave a dead connection, or a replica that lacks recent entries. */
 #define RECOVERY_NS (2500 * MILLISECOND)
@@ -44,10 +45,13 @@ void failover_sample(struct sim *s)
         struct member *m = &s->member[i];
         struct node_set others = members;
         node_set_remove(&others, i);
+        bool is_cut_off = !is_healthy && majority_is_connected(s, others);
         if (node_set_has(needed, i) || m->other_starts != starts - m->start_count ||
-            !(is_healthy || majority_is_connected(s, others)))
+            !(is_healthy || is_cut_off))
             m->needed_at = world_now(s->w);
         m->other_starts = starts - m->start_count;
+        if (is_cut_off && !m->is_cut_off) m->cut_off_at = world_now(s->w);
+        m->is_cut_off = is_cut_off;
     }
 }
 
@@ -63,6 +67,16 @@ static bool is_caused_by_failover(enum failure why)
            why == FAILURE_COMMIT_TIMEOUT || why == FAILURE_OVERTAKEN;
 }
 
+/* The queue of the overload workload's hot keys can take most of a command's time. G36 allows an
+ * unknown outcome if the deadline then falls into the failover of `m`. */
+static bool has_queued_until_failover(const struct member *m, const struct node_failure *f)
+{
+    const struct sim *s = m->s;
+    uint64_t failover_ns = (s->knobs.timing.lease_ms + s->knobs.timing.election_ms) * MILLISECOND;
+    return s->overload && f->age_ns >= DEADLINE_BUDGET_NS &&
+           world_now(s->w) - m->cut_off_at < failover_ns;
+}
+
 void failover_on_failure(void *member, const struct node_failure *f)
 {
     struct member *m = member;
@@ -70,6 +84,7 @@ void failover_on_failure(void *member, const struct node_failure *f)
     if (!is_caused_by_failover(f->why) || !m->id) return;
     for (uint32_t i = 0; i < s->nodes; i++) {
         if (i == m->host || !failover_is_covered(&s->member[i], f->age_ns)) continue;
+        if (has_queued_until_failover(&s->member[i], f)) return;
         return sim_fail(s, SIM_LIVENESS,
                         "node %u failed a client's %s after %u ms, although at most node %u had "
                         "faults: %s",
