@@ -157,6 +157,22 @@ TEST(transactions_commit_although_no_node_reaches_all_others, CI)
     cluster_deinit(&c);
 }
 
+TEST(a_dial_through_a_relay_that_freezes_does_not_delay_the_direct_connection, CI)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    const struct peer *p = node_peer(c.member[0].node, 2);
+    block(&c, 0, 1, true);
+    uint64_t end = world_now(c.w) + 10000000000ull;
+    while (!p->relay && world_now(c.w) < end) world_step(c.w);
+    assert_true(p->relay && !p->out_ready);
+    world_pause(c.w, 2, 10000000000ull);
+    block(&c, 0, 1, false);
+    cluster_run(&c, 2000);
+    assert_true(p->out_ready && !p->relay);
+    cluster_deinit(&c);
+}
+
 TEST(relays_form_a_chain_if_the_nodes_are_connected_in_a_line, CI)
 {
     struct cluster c;

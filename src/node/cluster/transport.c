@@ -886,7 +886,8 @@ static void close_if_overdue(struct peer *p)
     uint64_t sooner = since + PEER_CONNECT_NS + node_allowance(p->node, p->id);
     bool is_outlived = since && since + PEER_CONNECT_NS > p->dial_at;
     if (is_outlived && sooner < deadline) deadline = sooner;
-    if (!p->out || p->out_ready || !node_due(p->node, deadline)) return;
+    bool lacks_relay = p->relay && !node_is_reachable(p->node, p->relay);
+    if (!p->out || p->out_ready || !(lacks_relay || node_due(p->node, deadline))) return;
     io_conn_close(p->out, false);
     out_down(p);
 }
