@@ -7,6 +7,7 @@
  * file is replaced by renaming, so a crash leaves the old file or the new one. */
 #include "crypto/keyring.h"
 
+#include "base/advice.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/io.h"
@@ -117,7 +118,7 @@ bool keyring_file_forbids_plaintext(struct bytes file)
 static bool fail_damaged(char *error, size_t error_size)
 {
     return FAIL("the file '" KEYRING_FILE "' in the data directory is damaged, so the node's data "
-                "cannot be decrypted; move the data directory away and join the node again");
+                "cannot be decrypted; " ADVICE_REJOIN);
 }
 
 static bool fail_master_key(struct keyring *k, uint64_t needed, char *error, size_t error_size)

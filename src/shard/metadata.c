@@ -18,6 +18,7 @@
  * overlap <= installed, its counts ascend by database and then by slot within the range, and no
  * bytes follow. */
 #include "shard/metadata.h"
+#include "base/advice.h"
 #include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -231,8 +232,8 @@ bool shard_list(struct engine *e, void (*each)(void *ctx, const struct shard_rec
     if (records_visit(e, each, ctx, &group, &version) == ENGINE_FOUND) return true;
     if (group == UINT32_MAX)
         snprintf(error, error_size,
-                 "cannot read the replica metadata from the storage engine; check the disk, or "
-                 "move this data directory away and join the node again as a new node");
+                 "cannot read the replica metadata from the storage engine; check the disk, "
+                 "or " ADVICE_REJOIN);
     else if (version && version < RECORD_VERSION_MIN)
         snprintf(
             error, error_size,
@@ -242,8 +243,7 @@ bool shard_list(struct engine *e, void (*each)(void *ctx, const struct shard_rec
             group);
     else
         snprintf(error, error_size,
-                 "group %u: the replica metadata in the storage engine is damaged; move this data "
-                 "directory away and join the node again as a new node",
+                 "group %u: the replica metadata in the storage engine is damaged; " ADVICE_REJOIN,
                  group);
     return false;
 }

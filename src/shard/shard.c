@@ -1,4 +1,5 @@
 #include "shard/shard.h"
+#include "base/advice.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
@@ -240,8 +241,8 @@ struct shard *shard_new(const struct shard_options *options, char *error, size_t
                  s->group);
     else if (!ok)
         snprintf(error, error_size,
-                 "group %u: the replica metadata in the storage engine is unreadable or damaged; "
-                 "move this data directory away and join the node again as a new node",
+                 "group %u: the replica metadata in the storage engine is unreadable or "
+                 "damaged; " ADVICE_REJOIN,
                  s->group);
     buf_deinit(&key);
     buf_deinit(&record);

@@ -33,6 +33,7 @@
 #include "store/rocks_salvage.h"
 #include "store/rocks_views.h"
 
+#include "base/advice.h"
 #include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -2173,9 +2174,7 @@ static void open_error(const char *path, const char *text, char *error, size_t e
                        path);
     else if (starts_with(text, "Corruption"))
         (void)snprintf(error, error_size,
-                       "the storage engine in %s is damaged (%s); move the data directory away and "
-                       "join this node again as a new node",
-                       path, text);
+                       "the storage engine in %s is damaged (%s); " ADVICE_REJOIN, path, text);
     else if (strstr(text, "No space left"))
         (void)snprintf(error, error_size,
                        "cannot open the storage engine in %s: the disk is full; free some space "
@@ -2199,11 +2198,10 @@ static bool repair_begin(struct engine_rocks *r, struct rocks_repair **out, char
     uint32_t count = 0;
     *out = rocks_repair_read(r->fs, r->path, &failed);
     if (failed)
-        (void)snprintf(
-            error, error_size,
-            "cannot read the storage engine's repair plan %s/mend: %s; if the error persists, move "
-            "the data directory away and join this node again as a new node",
-            r->path, strerror(-failed));
+        (void)snprintf(error, error_size,
+                       "cannot read the storage engine's repair plan %s/mend: %s; if the error "
+                       "persists, " ADVICE_REJOIN,
+                       r->path, strerror(-failed));
     const uint64_t *file = *out ? rocks_repair_files(*out, &count) : NULL;
     for (uint32_t i = 0; i < count; i++) rocks_fs_remove_sst(r->fs, file[i]);
     return !failed;
@@ -2222,10 +2220,10 @@ static bool repair_finish(struct engine_rocks *r, struct rocks_repair *m, char *
     if (!failed && wipes.wipe_count) (void)ingest_source(r, &wipes, true);
     if (!failed) failed = rocks_repair_end(r->path);
     if (failed)
-        (void)snprintf(error, error_size,
-                       "the storage engine in %s is damaged and the repair failed (%s); move the "
-                       "data directory away and join this node again as a new node",
-                       r->path, r->last_error[0] ? r->last_error : strerror(-failed));
+        (void)snprintf(
+            error, error_size,
+            "the storage engine in %s is damaged and the repair failed (%s); " ADVICE_REJOIN,
+            r->path, r->last_error[0] ? r->last_error : strerror(-failed));
     return !failed;
 }
 
@@ -2237,8 +2235,7 @@ static bool check_key(struct engine_rocks *r, char *error, size_t error_size)
         error, error_size,
         r->encrypts ? "cannot decrypt the storage engine in %s: its manifest is damaged or was "
                       "replaced, or the "
-                      "file `keys` is not this node's; move the data directory away and join this "
-                      "node again as a new node"
+                      "file `keys` is not this node's; " ADVICE_REJOIN
                     : "the storage engine in %s is encrypted, but the node has no key; restore the "
                       "file `keys` and pass --encryption-key-file or --encryption-key-command",
         r->path);

@@ -2,13 +2,12 @@
 
 #include <stdio.h>
 
+#include "base/advice.h"
 #include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
 
-#define ADVICE                                                                                     \
-    "do not start this node with this data: move the data directory away and join the node again " \
-    "under a new id; its replicas are then rebuilt from other nodes"
+#define ADVICE "do not start this node with this data: " ADVICE_REJOIN
 
 #define WINDOW_BYTES (1u << 20) /* per read, unless a block is larger */
 
@@ -348,7 +347,7 @@ bool wal_load_keyring(struct io *io, struct master_keys *masters, struct keyring
     *out = NULL;
     snprintf(error, error_size,
              "the data directory is encrypted, but its file '" KEYRING_FILE "' is missing; put the "
-             "file back, or move the data directory away and join the node again");
+             "file back, or " ADVICE_REJOIN);
     return false;
 }
 

@@ -19,6 +19,7 @@
 #include "node/core/rtt.h"
 #include "node/cluster/zones.h"
 #include "node/core/settings.h"
+#include "base/advice.h"
 #include "base/array.h"
 #include "base/assert.h"
 #include "base/hash.h"
@@ -477,7 +478,7 @@ static bool load_with_keyring(struct node *n, struct buf *file, char *error, siz
         snprintf(error, error_size,
                  "the cluster map file '" RING_FILE "' is not encrypted, although this node had "
                  "encrypted it, so the file was replaced; find out who changed the data directory, "
-                 "then move the directory away and join the node again");
+                 "then " ADVICE_REJOIN);
         return false;
     }
     load_rows(n, buf_bytes(file));

@@ -2,6 +2,7 @@
  * switch to an installed snapshot. */
 #include "node/replica/replica.h"
 #include "node/replica/thrifty.h"
+#include "base/advice.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/replica/receipts.h"
@@ -81,10 +82,10 @@ bool group_open(struct group *g, const struct shard_record *r, char *error, size
     struct paxos_config config;
     ASSERT(!g->px && !g->shard);
     if (!paxos_config_decode(r->config, &config)) {
-        snprintf(error, error_size,
-                 "group %u: the membership in this replica's stored record is corrupt; move the "
-                 "data directory away and let this node join again as a new member",
-                 g->id);
+        snprintf(
+            error, error_size,
+            "group %u: the membership in this replica's stored record is corrupt; " ADVICE_REJOIN,
+            g->id);
         return false;
     }
     n->replicas.openings++;
