@@ -159,12 +159,13 @@ static void run_interactive(struct replay *p, struct view *v, const struct seria
     }
 }
 
-/* Returns the attempt that has the reply of an evaluation. With a token, that may be any copy. */
+/* Returns the attempt that has the reply of an evaluation. With a token, that may be any copy,
+ * except one that got -APPLIED instead of the stored reply. */
 static const struct serial_attempt *attempt_with_reply(const struct serial_event *e)
 {
     const struct serial_request *r = e->request;
     const struct serial_attempt *a = r->has_token && r->kind != SERIAL_BEGIN ? r->latest : NULL;
-    while (a && a->outcome != SEEN_DONE) a = a->earlier;
+    while (a && (a->outcome != SEEN_DONE || reply_is_error(buf_bytes(&a->reply)))) a = a->earlier;
     return a ? a : attempt_before(r, e->reported);
 }
 
