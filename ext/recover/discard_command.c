@@ -181,7 +181,7 @@ static void local_discard(struct local_context *l)
 
 static const struct command command_row[] = {
     LOCAL_SUBCOMMAND("discard", "synod", 5, CMD_ADMIN | CMD_NOMULTI | CMD_NOSCRIPT | CMD_NOBEGIN,
-                     "cluster", "synod 0.14", "O(N) where N is the number of keys in the slots",
+                     "cluster", "synod 1.0", "O(N) where N is the number of keys in the slots",
                      "Gives up unreadable keys for `synod repair`",
                      "<PLAN | APPLY> start-slot end-slot", .traits = CMD_CHANGES_NODE),
 };

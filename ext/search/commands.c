@@ -37,7 +37,7 @@ static const struct command search_commands[] = {
     SEARCH("ft.alter", -6, CMD_WRITE | CMD_DENYOOM, ft_alter,
            "O(G) where G is the number of groups; reads all keys in the background",
            "Adds fields to a search index", "index SCHEMA ADD field [AS alias] type [option ...]"),
-    LOCAL_COMMAND("ft.config", -3, CMD_ADMIN | CMD_NOSCRIPT | CMD_NOBEGIN, "search", "synod 0.14",
+    LOCAL_COMMAND("ft.config", -3, CMD_ADMIN | CMD_NOSCRIPT | CMD_NOBEGIN, "search", "synod 1.0",
                   "O(1)", "Reads or changes a `search-` parameter of CONFIG under its older name",
                   "<GET option | SET option value>", .traits = CMD_AFTER_COMMIT),
     SEARCH("ft.create", -5, CMD_WRITE | CMD_DENYOOM, ft_create,
@@ -59,7 +59,7 @@ static const struct command search_commands[] = {
            "Drops a search index, and with DD deletes its documents", "index [DD]",
            .traits = CMD_AUDITED),
     SEARCH_SINCE(
-        "synod 0.14", "ft.hybrid", -7, CMD_READONLY, ft_hybrid,
+        "synod 1.0", "ft.hybrid", -7, CMD_READONLY, ft_hybrid,
         "O(G + N + V) where G is the number of groups, N the matches and V the vectors",
         "Combines a text search and a vector search of an index into one ranking",
         "index SEARCH query [SCORER scorer] [YIELD_SCORE_AS name] VSIM vector-field vector "
@@ -79,7 +79,7 @@ static const struct command search_commands[] = {
            "index query [NOCONTENT] [VERBATIM] [WITHSCORES] [RETURN count field [field ...]] "
            "[SUMMARIZE] [HIGHLIGHT] [SORTBY field [ASC | DESC]] [LIMIT offset count] "
            "[PARAMS count name value [name value ...]] [DIALECT dialect]"),
-    SEARCH_SINCE("synod 0.14", "ft.tagvals", 3, CMD_READONLY, ft_tagvals,
+    SEARCH_SINCE("synod 1.0", "ft.tagvals", 3, CMD_READONLY, ft_tagvals,
                  "O(G + N) where G is the number of groups and N the number of documents",
                  "Returns the distinct values of a tag field", "index property",
                  .cluster_version = SEARCH_CLUSTER_VERSION_HYBRID),

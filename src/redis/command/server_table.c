@@ -585,7 +585,7 @@ const struct command local_commands[] = {
         "node saw",
         "[after-id]"),
     SUB("fill", "synod", -2, CMD_ADMIN | CMD_NOMULTI | CMD_NOSCRIPT | CMD_NOBEGIN, "cluster",
-        "synod 0.14", "O(N) where N is the number of groups",
+        "synod 1.0", "O(N) where N is the number of groups",
         "Exchanges rows that no replica can read with `synod repair`", "[message]",
         .traits = CMD_CHANGES_NODE),
     SUB("follow", "synod", -3, CMD_ADMIN | CMD_NOSCRIPT | CMD_NOBEGIN | CMD_FENCE, "cluster",
