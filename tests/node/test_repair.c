@@ -190,6 +190,26 @@ TEST(damage_on_all_replicas_is_repaired_while_a_clear_cannot_be_flushed)
     cluster_deinit(&c);
 }
 
+/* Seed 26421382. The hole cannot be filled until the second damage has been removed. */
+TEST(a_hole_that_waits_for_a_flush_does_not_block_the_repair_of_later_keys, CI)
+{
+    struct cluster c;
+    start(&c, 3);
+    uint32_t node = cluster_other(&c, 0);
+    corrupt(&c, node, 1, 12000);
+    scrub(&c, node);
+    for (int i = 0; !node_wants_restart(c.member[node].node); i++, cluster_run(&c, 50))
+        assert_true(i < 1200);
+    cluster_kill(&c, node);
+    corrupt(&c, node, 14000, 15000);
+    client_check(client_open(&c, cluster_leader(&c, 0)), "FLUSHDB", "+OK\r\n");
+    write_keys(&c, cluster_leader(&c, 0));
+    cluster_start(&c, node);
+    AWAIT(&c, is_healthy_voter(&c, node) && has_same_rows(&c, node, cluster_leader(&c, 0)));
+    assert_int_equal(count_unreadable(&c, node), 0);
+    cluster_deinit(&c);
+}
+
 /* With an absent voter, the node waits 10 s before it restarts. */
 TEST(writes_to_the_damaged_keys_do_not_postpone_the_repair)
 {

@@ -51,6 +51,7 @@ struct repair {
     uint64_t pass_began_at, lost_since;  /* the beginning of this pass, and of the last one */
     uint64_t scrubbed_wipe;              /* shard->wiped, when the scrub last learned of it */
     struct buf cursor;                   /* the pass has visited the keys below it */
+    bool has_skipped;                    /* but not all of them; see skip_to_unchecked */
     struct exchange *exchange;
     uint16_t source;
     uint64_t next_at, read_error_until, backup_until;
@@ -276,11 +277,15 @@ static void log_lost(const struct repair *r)
 static void pass_end(struct repair *r)
 {
     struct group *g = r->group;
+    if (r->has_skipped)
+        range_set_add_all(&r->lost_in_pass, &r->lost);
+    else
+        r->lost_since = r->pass_began_at;
+    r->has_skipped = false;
     log_lost(r);
     range_set_deinit(&r->lost);
     r->lost = r->lost_in_pass;
     r->lost_in_pass = (struct range_set){0};
-    r->lost_since = r->pass_began_at;
     buf_clear(&r->cursor);
     r->next_at = g->node->now + (repair_lacks_only_lost(g) ? LOST_PAUSE : PASS_PAUSE);
     if (g->rebuild.map_unreadable) group_read_map(g);
@@ -342,6 +347,16 @@ static bool may_fetch(struct group *g)
            !n->storage.flush.delete_stall && n->now >= g->retention.flush_retry_at;
 }
 
+/* The fetch may wait for a flush that fails until the damaged file is gone, and the removal of that
+ * file waits for the checks. They therefore go first. */
+static void skip_to_unchecked(struct repair *r)
+{
+    uint32_t at = range_set_find(&r->unchecked, buf_bytes(&r->cursor));
+    r->has_skipped = true;
+    if (at == r->unchecked.count) return pass_end(r);
+    continue_at(r, range_set_at(&r->unchecked, at).lo);
+}
+
 static void exchange_begin(struct repair *r)
 {
     struct group *g = r->group;
@@ -351,7 +366,9 @@ static void exchange_begin(struct repair *r)
     if (!r->cursor.size) r->pass_began_at = n->now;
     if (!set) return pass_end(r);
     bool only_checks = set == &r->unchecked, wants_all = set == &r->unfetched;
-    if (n->replicas.repair_exchanges >= EXCHANGES_MAX || !(only_checks || may_fetch(g))) {
+    bool is_blocked = !only_checks && !may_fetch(g);
+    if (is_blocked && r->unchecked.count) return skip_to_unchecked(r);
+    if (is_blocked || n->replicas.repair_exchanges >= EXCHANGES_MAX) {
         r->next_at = n->now + WAIT_PAUSE;
         return;
     }
