@@ -230,6 +230,23 @@ TEST(writes_to_the_damaged_keys_do_not_postpone_the_repair)
     cluster_deinit(&c);
 }
 
+/* Seed 26421880. */
+TEST(a_node_that_cannot_flush_its_full_memtables_does_not_wait_for_an_absent_voter, CI)
+{
+    struct cluster c;
+    start(&c, 3);
+    uint32_t leader = cluster_leader(&c, 0);
+    cluster_kill(&c, (leader + 1) % 3);
+    corrupt(&c, leader, 5000, 5200);
+    c.member[leader].node->config.memtable_bytes = 16u << 10;
+    struct client *k = client_open(&c, leader);
+    client_check(k, "FLUSHDB", "+OK\r\n");
+    for (int i = 0; i < KEYS; i++) client_sendf(k, FILL_STRING "key%d %d", i, VALUE_BYTES);
+    run(&c, 5000);
+    assert_false(engine_mem_is_corrupt(c.member[leader].disk));
+    cluster_deinit(&c);
+}
+
 /* Seed 26415174. */
 TEST(a_repair_does_not_wait_for_a_voter_that_has_long_been_absent)
 {

@@ -249,6 +249,15 @@ static bool has_unflushed_split(const struct node *n)
     return false;
 }
 
+/* The damage may fail a flush. Once the memtables are full, the node's groups that lack a voter are
+ * stopped anyway, and only the restart ends that. */
+static bool is_stalled_by_failing_flush(const struct node *n)
+{
+    for (uint32_t i = 0; n->storage.flush.write_stall && i < n->group_count; i++)
+        if (n->now < n->group[i]->retention.flush_retry_at) return true;
+    return false;
+}
+
 static bool may_repair(struct scrub *s)
 {
     struct node *n = s->node;
@@ -259,7 +268,8 @@ static bool may_repair(struct scrub *s)
     if (!s->restart_at) s->restart_at = n->now + 1 + io_random(n->io) % RESTART_DELAY;
     /* A voter that has been absent for long is unlikely to return soon. One that comes and goes
      * must not postpone the repair without end. */
-    uint64_t since = has_unflushed_split(n) ? n->now : voter_absent_since(n);
+    uint64_t since = is_stalled_by_failing_flush(n) ? 0 : voter_absent_since(n);
+    if (has_unflushed_split(n)) since = n->now;
     if (n->now < s->restart_at) return false;
     return !since || n->now >= u64_min(since, s->restart_at) + RESTART_WAIT;
 }
