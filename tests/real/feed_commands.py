@@ -36,6 +36,7 @@ xgroup destroy A g; xgroup setid A g 0; xnack A g fail ids 1 1-0
 json.set A $ 1; json.set A $.n 6; json.mset A $.n 6 C $ 1; json.merge A $.n 7; json.del A; json.forget A $.n; json.clear A $.a
 json.toggle A $.t; json.numincrby A $.n 1; json.nummultby A $.n 2; json.numpowby A $.n 2; json.strappend A $.s "x"
 json.arrappend A $.a 3; json.arrinsert A $.a 0 3; json.arrpop A $.a; json.arrtrim A $.a 1 1
+bf.add A x; bf.madd A x y; bf.insert A items x; bf.reserve C 0.01 100; bf.loadchunk A 5 bits
 copy A C; copy A B replace; copy A B db 1; del A B; expire A 8000; expireat A 1; move A 1; persist A; pexpire A 0
 pexpireat A {LATER}000; rename A B; rename A A; renamenx A C; unlink A; sort A alpha store B; restore A 0 DUMP replace
 """.replace("\n", ";")
@@ -49,6 +50,7 @@ VALUES = {
     "hhx": f"hset A a 1 b 2 z {FAR * 50}; hexpire A 9000 fields 1 b",
     "l": "rpush A a b", "ll": f"rpush A a b {FAR * 90}", "s": "sadd A a b", "ss": f"sadd A a b {FAR * 50}",
     "z": "zadd A 1 a 2 b", "zz": f"zadd A 1 a 2 b 3 {FAR * 50} 9 y{FAR * 50}",
+    "b": "bf.reserve A 0.01 100; bf.add A a", "bb": "bf.reserve A 0.01 100000; bf.add A a",
     "j": DOCUMENT % "x", "jj": DOCUMENT % (FAR * 700),
     "x": "xadd A 1-0 a 1; xadd A 2-0 a 2; xgroup create A g 0; xreadgroup group g c count 1 streams A >"}
 WAYS = [lambda command: [command],
@@ -81,6 +83,8 @@ class Copy:
         return keys
 
     def apply(self, key, event):
+        if event[b"type"] == b"MBbloom--":
+            event.pop(b"value")  # a description, from which no copy can be made
         value = self.data[key][2] if event.get(b"fields") == b"changed" else event.get(b"value", {})
         for name in event:
             if name[:1] == b"+":
@@ -133,7 +137,7 @@ def every_change_by_every_write_command_is_an_event(env):
     missing = writes - NOT_RUN - {command[0] for command in parse(COMMANDS)}
     expect(not missing, "add these commands to the test:", missing)
     for way in WAYS:
-        effective = set().union(*(run_on_value(conn, copy, way, name) for name in VALUES))
+        effective = set().union(*(run_on_value(conn, copy, way, name) for name in VALUES if "bf.add" in writes or "bf." not in VALUES[name]))
         expect(effective == writes - NOT_RUN, "these commands never changed a key:", writes - NOT_RUN - effective)
 
 
