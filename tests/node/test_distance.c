@@ -469,3 +469,19 @@ TEST(follow_mode_starts_in_all_groups_at_once)
     assert_in_range(ms_since(began), 300, 650);
     stop();
 }
+
+TEST(a_transaction_that_gets_its_first_lock_just_before_its_deadline_commits, CI)
+{
+    start("a,b,c", 2, 3, 600);
+    uint32_t far = 0;
+    while (far == cluster_leader(&c, 0) || far == cluster_leader(&c, 1)) far++;
+    struct client *holder = client_open(&c, cluster_leader(&c, 0)), *k = client_open(&c, far);
+    client_check(holder, "BEGIN TIMEOUT 60000", "+OK\r\n");
+    client_sendf(holder, "SET %s 1", key_in(0, 2));
+    client_expect(holder, "+OK\r\n");
+    client_sendf(k, "MSETNX %s 2 %s 2", key_in(0, 2), key_in(1, 2));
+    cluster_run(&c, 8800);
+    client_check(holder, "ROLLBACK", "+OK\r\n");
+    client_expect(k, ":1\r\n");
+    stop();
+}

@@ -233,21 +233,10 @@ static void reject_large_read(struct transaction *t)
                      node_size_limit(t->node, TXN_ROWS_MAX) >> 20);
 }
 
-/* A transaction that discovers its keys or rows step by step needs a round trip for each step. The
- * time for these round trips does not count, up to a limit. A forwarded script must keep the
- * deadline of its client's node, and BEGIN has its own timeout. */
-static void allow_for_fetch(struct transaction *t)
-{
-    if (t->kind != TXN_KIND_COMMAND) return;
-    uint64_t wanted = t->r->deadline.budget_ns + node_cluster_allowance(t->node);
-    uint64_t most = DEADLINE_BUDGET_NS + node_fetch_allowance(t->node);
-    deadline_raise(&t->r->deadline, wanted < most ? wanted : most);
-}
-
 void transaction_fetch_missing(struct transaction *t, const struct view *v)
 {
     struct page_request page = page_of(buf_bytes(&v->miss.lo));
-    allow_for_fetch(t);
+    transaction_extend_deadline(t, node_cluster_allowance(t->node));
     t->keeps_time = false;
     if (remote_rows_bytes(t->rows) > node_size_limit(t->node, TXN_ROWS_MAX))
         reject_large_read(t);

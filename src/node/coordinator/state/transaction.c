@@ -27,6 +27,14 @@ uint64_t transaction_deadline(const struct transaction *t)
     return t->kind == TXN_KIND_INTERACTIVE && t->expires_at < at ? t->expires_at : at;
 }
 
+/* A forwarded script must keep the deadline of its client's node, and BEGIN has its own timeout. */
+void transaction_extend_deadline(struct transaction *t, uint64_t ns)
+{
+    if (t->kind != TXN_KIND_COMMAND) return;
+    uint64_t most = DEADLINE_BUDGET_NS + node_fetch_allowance(t->node);
+    deadline_raise(&t->r->deadline, u64_min(t->r->deadline.budget_ns + ns, most));
+}
+
 struct request *transaction_take_request(struct transaction *t)
 {
     struct request *r = t->r;

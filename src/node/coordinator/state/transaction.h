@@ -389,6 +389,8 @@ static inline void transaction_free_if_over(struct transaction *t)
 void transaction_attach_request(struct transaction *t, struct request *r);
 /* Returns when the transaction times out, which follows from the deadline of its request. */
 uint64_t transaction_deadline(const struct transaction *t);
+/* Adds the time for further round trips to distant nodes, up to node_fetch_allowance in all. */
+void transaction_extend_deadline(struct transaction *t, uint64_t ns);
 /* Undoes transaction_attach_request, and returns the request, which must not be NULL. */
 struct request *transaction_take_request(struct transaction *t);
 /* Records why an interactive transaction is about to be aborted, as a clause that can follow
