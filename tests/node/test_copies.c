@@ -83,6 +83,26 @@ TEST(a_clone_of_a_running_node_never_interrupts_its_connections)
     cluster_deinit(&c);
 }
 
+/* Seed 26425836. A restarted original would never answer the old dial. */
+TEST(a_clone_that_keeps_restarting_does_not_prolong_an_unanswered_dial, CI)
+{
+    struct cluster c;
+    start_with_data(&c);
+    const struct peer *p = node_peer(c.member[0].node, 2);
+    uint32_t clone = add_clone(&c, 1);
+    world_pause(c.w, 1, 60000 * MS);
+    while (!peer_is_in_handshake(p)) assert_true(world_step(c.w));
+    uint64_t dial_at = p->dial_at;
+    cluster_run(&c, 50);
+    for (int i = 0; i < 5; i++) {
+        cluster_start(&c, clone);
+        cluster_run(&c, 400);
+        cluster_kill(&c, clone);
+    }
+    assert_int_not_equal(p->dial_at, dial_at);
+    cluster_deinit(&c);
+}
+
 /* The original has given no sign of life that could expose the twin. */
 TEST(a_twin_does_not_replace_a_node_that_is_down)
 {

@@ -315,7 +315,8 @@ static bool hello_needs_dial(struct node *n, struct peer *p, const struct wire_h
     copy_text(p->claims.address, sizeof p->claims.address, h->peer);
     if (p->claims.run == h->history.id[0]) return true;
     p->claims.run = h->history.id[0];
-    p->claims.since = n->now;
+    /* Copies that take turns must not keep postponing the end of a dial (close_if_overdue). */
+    if (!p->out || p->claims.since + PEER_CONNECT_NS <= p->dial_at) p->claims.since = n->now;
     if (!p->out) p->dial_at = n->transport.visit_at = 0;
     return true;
 }

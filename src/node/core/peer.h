@@ -79,7 +79,8 @@ struct peer_health { /* cluster/sickness.c */
  * the random id of an incarnation. */
 struct peer_claims {
     uint64_t reached_run; /* the last one that answered this node's dial */
-    uint64_t run, since;  /* the last other one that sent HELLO, and when it first did */
+    uint64_t run;         /* the last other one that sent HELLO */
+    uint64_t since;       /* when such a run last appeared; during a dial, when one first did */
     char address[RING_ADDRESS_BYTES]; /* that run's address, until it has been dialled */
     bool is_dialled;                  /* the last dial went to such an address */
 };
