@@ -251,8 +251,12 @@ void client_requeue_lost(struct client *c)
     c->replies.terms_ended = n->replicas.terms_ended;
     SCOPED_BUF storage = {0};
     size_t reply_buf_at = c->replies.buf_at, args_buf_at = c->replies.args_buf_at;
+    uint64_t last_id = n->router.last_id;
     for (uint32_t i = 0; i < c->replies.count; i++) {
         struct queued_reply *a = client_reply_at(c, i);
+        /* A leader's fence needs ids that rise along the pipeline (leader_order.c). */
+        if (a->request && !a->request->forward.mapped && n->router.last_id > last_id)
+            a->request->id = ++n->router.last_id;
         if (a->evaluated_command && !a->request &&
             a->barrier.term != group_get_or_create(n, a->barrier.group)->term) {
             struct cmd_args args = saved_args_at(c, a, args_buf_at, &storage);
