@@ -51,7 +51,7 @@ struct repair {
     uint64_t pass_began_at, lost_since;  /* the beginning of this pass, and of the last one */
     uint64_t scrubbed_wipe;              /* shard->wiped, when the scrub last learned of it */
     struct buf cursor;                   /* the pass has visited the keys below it */
-    bool has_skipped;                    /* but not all of them; see skip_to_unchecked */
+    bool has_skipped;                    /* the pass has omitted keys (skip_to_unchecked) */
     struct exchange *exchange;
     uint16_t source;
     uint64_t next_at, read_error_until, backup_until;

@@ -236,6 +236,7 @@ static void reject_large_read(struct transaction *t)
 void transaction_fetch_missing(struct transaction *t, const struct view *v)
 {
     struct page_request page = page_of(buf_bytes(&v->miss.lo));
+    /* The round trips for keys and rows that are discovered step by step do not count. */
     transaction_extend_deadline(t, node_cluster_allowance(t->node));
     t->keeps_time = false;
     if (remote_rows_bytes(t->rows) > node_size_limit(t->node, TXN_ROWS_MAX))
