@@ -715,6 +715,28 @@ TEST(downtime_after_a_boot_in_the_future_makes_no_hold_seem_younger)
     }
 }
 
+TEST(a_step_of_the_clock_while_the_times_are_ahead_does_not_block_a_request)
+{
+    struct fixture t;
+    char drop[40];
+    fixture_init(&t, 1, 1);
+    must(&t, "FEED CREATE f MATCH *");
+    reboot_with_clock(&t, 24 * HOUR_MS);
+    must(&t, "SET k 1");
+    reboot_with_clock(&t, -24 * HOUR_MS);
+    snprintf(drop, sizeof drop, "SNAPSHOT DROP %.16s", must(&t, "SNAPSHOT CREATE TTL 3600") + 5);
+    plant_and_delete(&t);
+    request(&t, "SYNOD ERASE FEEDS");
+    for (int i = 0; i < 40; i++) must(&t, "INCR k"), cluster_run(&t.c, 1000);
+    assert_true(record(&t)->erased_ms < t.requested_ms);
+    advance_clocks(&t, HOUR_MS);
+    must(&t, drop);
+    cluster_run(&t.c, 60000);
+    assert_true(record(&t)->erased_ms >= t.requested_ms);
+    expect_gone(&t);
+    fixture_deinit(&t);
+}
+
 TEST(an_index_that_is_behind_holds_the_time_back, CI)
 {
     if (!HAS_SEARCH) skip();

@@ -139,12 +139,20 @@ static void survey_deinit(struct survey *s)
     *s = (struct survey){STEP_ENDED};
 }
 
-/* Returns the time below which the stored skew makes a hold older than `ms` (doubt_ages). Such
- * holds must be removed too, or they would block the erasure for good. */
+/* Returns the time of day before which the age of a hold is unknown, or 0 (doubt_ages). */
+static int64_t ages_known_from_ms(const struct erasure *x)
+{
+    const struct node *n = x->node;
+    return x->ahead_since ? n->wall_ms - (int64_t)((n->now - x->ahead_since) / MS) : 0;
+}
+
+/* Returns the time below which doubt_ages makes a hold older than `ms`. Such holds must be removed
+ * too, or they would block the erasure for good. */
 static int64_t doubted_before_ms(const struct erasure *x, int64_t ms)
 {
     struct erase_skew skew = x->coordinator->skew;
-    if (!ms || x->ahead_since) return ms;
+    if (!ms) return ms;
+    if (x->ahead_since) return later(ms, ages_known_from_ms(x));
     return ms + skew.ahead_ms < skew.until_ms ? ms + skew.ahead_ms : later(ms, skew.until_ms);
 }
 
@@ -339,13 +347,11 @@ static int64_t date_replies(struct erasure *x, int64_t horizon_ms)
  * caught up, the holds of that period still have times that are too late. */
 static void doubt_ages(struct erasure *x)
 {
-    struct node *n = x->node;
     struct erase_skew skew = x->coordinator->skew;
-    int64_t known_ms = n->wall_ms - (int64_t)((n->now - x->ahead_since) / MS);
     for (int kind = 0; kind < HOLD_KINDS; kind++) {
         struct erase_hold *h = &x->coordinator->hold[kind];
         if (kind == HOLD_TOKEN || kind == HOLD_PRIMARY) continue;
-        if (x->ahead_since && h->since_ms < known_ms) h->since_ms = 0;
+        if (h->since_ms < ages_known_from_ms(x)) h->since_ms = 0;
         if (!x->ahead_since && h->since_ms < skew.until_ms)
             h->since_ms = later(h->since_ms - skew.ahead_ms, 0);
     }
@@ -368,7 +374,7 @@ static void survey_end(struct erasure *x)
     /* The answers have raised the clock past every entry that the survey has seen. */
     int64_t fence_ms = commit_clock_now_ms(&n->commit_clock, n->wall_ms, n->now) + 1;
     /* A fence that is late enough stays, so that slow readers of a feed can pass it. */
-    if (c->survey.query.fence_began_ms < horizon_wanted(n)) {
+    if (c->survey.query.fence_began_ms < later(horizon_wanted(n), ages_known_from_ms(x))) {
         c->fence_ms = fence_ms;
         c->fence_began_ms = c->survey.query.began_ms;
     }
