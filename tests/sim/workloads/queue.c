@@ -27,6 +27,9 @@ struct queues {
     uint32_t popped, tokens;
     uint32_t unresolved_pops; /* number of pops with an unknown outcome */
     bool progress_required[POOL_CLIENTS_MAX];
+    /* The client must get an item, and a pop has timed out since. Each new pop would join the end
+     * of the line, so G20 favours it only if it now waits without a timeout. */
+    bool keeps_waiting[POOL_CLIENTS_MAX];
     bool push_unresolved; /* the push of the last item has not been acknowledged yet */
     bool quiet, empty;
     /* The client's pop covers all queues and was sent after the last push, so a nil reply proves
@@ -66,13 +69,13 @@ static bool put_push(struct queues *q, struct sim_client *c)
     return true;
 }
 
-static void draw_pop(struct queues *q, struct pop *p)
+static void draw_pop(struct queues *q, struct pop *p, bool keeps_waiting)
 {
     static const char *const seconds[] = {"0.01", "0.2", "1", "0"};
     uint32_t keys = q->quiet ? q->keys : (uint32_t)draw(q, 1, q->keys);
-    bool has_token = !q->quiet && draw(q, 0, 2) == 0, many = draw(q, 0, 3) == 0;
+    bool has_token = !q->quiet && !keeps_waiting && draw(q, 0, 2) == 0, many = draw(q, 0, 3) == 0;
     /* A pop with a token must end, even after the last push. */
-    const char *timeout = seconds[q->quiet ? 0 : draw(q, 0, has_token ? 2 : 3)];
+    const char *timeout = seconds[q->quiet ? 0 : keeps_waiting ? 3 : draw(q, 0, has_token ? 2 : 3)];
     const char **w = p->word;
     *p = (struct pop){0};
     if (has_token) {
@@ -99,7 +102,7 @@ static bool put_pop(struct queues *q, struct sim_client *c)
     struct pop *p = &q->pop[c->id];
     bool repeats = p->token[0];
     if (q->empty && !repeats) return false;
-    if (!repeats) draw_pop(q, p);
+    if (!repeats) draw_pop(q, p, q->keeps_waiting[c->id]);
     q->proves_empty[c->id] = q->quiet && !q->push_unresolved && !repeats;
     sim_client_begin(c, "a blocking pop");
     sim_client_put_words(c, p->word);
@@ -131,6 +134,7 @@ static void on_popped(struct queues *q, struct sim_client *c, struct bytes raw)
     int64_t item_number;
     if (reply_parse(raw).type == REPLY_TYPE_NIL) {
         q->empty |= q->proves_empty[c->id];
+        q->keeps_waiting[c->id] = q->progress_required[c->id];
     } else if (!parse_item(raw, &item_number) || item_number < 0 ||
                (size_t)item_number >= q->items.size) {
         sim_client_fail_protocol(c, raw);
@@ -141,7 +145,7 @@ static void on_popped(struct queues *q, struct sim_client *c, struct bytes raw)
     } else {
         q->items.data[item_number] |= ITEM_POPPED;
         q->popped++;
-        q->progress_required[c->id] = false;
+        q->progress_required[c->id] = q->keeps_waiting[c->id] = false;
         SIM_COUNT(q->pool.s, queue_popped);
     }
 }
