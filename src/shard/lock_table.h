@@ -157,6 +157,10 @@ struct lock_table {
     uint64_t newest; /* The latest start time of any request so far. The caller may raise it. */
     uint64_t tokens; /* The last token issued. */
     struct lock_losses *losses; /* Recent calls of locks_abort; NULL before the first. */
+    struct lock_snapshot {      /* The caller's notes on the previous database snapshot. */
+        uint64_t newer_start;   /* Transactions with an earlier start time are older than it. */
+        uint64_t yields; /* How often an attempt at the next one has met such a transaction. */
+    } snapshot;
 };
 
 /* A zeroed struct lock_table is an empty table. */

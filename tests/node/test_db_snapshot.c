@@ -649,6 +649,29 @@ TEST(no_read_bypasses_a_transaction_that_has_validated_its_read_only_groups)
     cluster_deinit(&c);
 }
 
+/* Seed 26425579: between distant regions, one snapshot after another aborted each retry. */
+TEST(a_snapshot_waits_for_a_transaction_that_is_older_than_the_previous_one)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    cluster_run(&c, 10000);
+    uint32_t of_b = cluster_leader(&c, 0), of_c = cluster_leader(&c, 1), third = 3 - of_b - of_c;
+    world_link(c.w, third, of_c)->latency_ns = 80 * MILLISECOND;
+    struct client *t = client_open(&c, third), *k = client_open(&c, of_b);
+    for (uint64_t delay_ms = 0; delay_ms < 180; delay_ms += 18) {
+        client_check(t, "BEGIN", "+OK\r\n");
+        client_check(t, "GET b", "$-1\r\n");
+        client_check(t, "SET c c", "+OK\r\n");
+        (void)create(k);
+        cluster_run(&c, 1000);
+        client_sendf(t, "COMMIT");
+        cluster_run(&c, delay_ms);
+        (void)create(k);
+        client_expect(t, "+OK\r\n");
+    }
+    cluster_deinit(&c);
+}
+
 /* When a client catches up with its output, the node looks for a transaction to wake. */
 static void dump_for_slow_reader(bool stops)
 {

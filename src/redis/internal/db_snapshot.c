@@ -17,6 +17,7 @@
 #define ROW_VERSION_WITHOUT_NODES 2
 #define PART_BYTES_WITHOUT_NODES  16
 #define ROW_HEAD                  35 /* bytes before the count of parts */
+#define YIELDS_MAX                3  /* attempts between two snapshots */
 #define ERR_BAD                   "ERR malformed internal snapshot request from another node; this is a bug in synod"
 
 /* ---- encoding ---- */
@@ -181,6 +182,16 @@ static bool may_revive(const struct lock_owner *o, int64_t now_ms)
     return o->live_until_ms < now_ms;
 }
 
+/* A series of snapshots would abort each retry of a slow transaction, so an attempt yields to one
+ * that is older than the previous snapshot. The limit is for clients that claim such an age. */
+static bool yields_to_old_transaction(struct lock_table *l)
+{
+    for (const struct lock_owner *o = l->first; o; o = o->next)
+        if (o->state == LOCK_OPEN && o->committing && o->start < l->snapshot.newer_start)
+            return l->snapshot.yields++ < YIELDS_MAX;
+    return false;
+}
+
 /* Like any reader, the snapshot must not be ordered before a validated transaction (G8), nor before
  * one that may revive expired data. It cannot wait, so those transactions lose their locks. Returns
  * false, changing nothing, if one that may revive data is already prepared. */
@@ -213,10 +224,10 @@ void db_snapshot_cmd_snap(struct view *v, const struct cmd_args *a, struct reply
         return;
     }
     if (follow_is_loading(v)) return view_refuse(v, VIEW_LOADING);
-    if (v->leader.locks && !order_transactions(v->leader.locks, v->now_ms)) {
+    struct lock_table *l = v->leader.locks;
+    if (l && (yields_to_old_transaction(l) || !order_transactions(l, v->now_ms))) {
         reply_failf(out, FAILURE_TRYAGAIN,
-                    "a prepared transaction may extend the life of a key that has "
-                    "just expired, so no snapshot can be created; retry shortly");
+                    "a transaction that is committing must precede the snapshot; retry shortly");
         return;
     }
     freeze_begin(h);
@@ -233,6 +244,8 @@ void db_snapshot_cmd_resume(struct view *v, const struct cmd_args *a, struct rep
     if (verdict == FREEZE_UNDECIDED) return view_refuse(v, VIEW_RETRY_LATER);
     if (verdict == FREEZE_CONFIRMED) {
         SCOPED_BUF b = {0};
+        struct lock_table *l = v->leader.locks;
+        if (l) l->snapshot = (struct lock_snapshot){l->newest + 1};
         buf_u64(&b, h->position);
         buf_u64(&b, h->last_ns);
         buf_append_bytes(&b, h->rows);
