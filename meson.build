@@ -1,5 +1,5 @@
 project('synod', ['c', 'cpp'],
-  version: '0.13.0',
+  version: '1.0.0-rc.1',
   license: 'Apache-2.0',
   meson_version: '>=1.0',
   default_options: ['c_std=gnu11', 'cpp_std=gnu++17', 'warning_level=2', 'buildtype=release',

@@ -1,4 +1,4 @@
-# Builds the release files. For a tag such as v0.13.0, it attaches them to a draft release, which a
+# Builds the release files. For a tag such as v1.0.0-rc.1, it attaches them to a draft release, which a
 # maintainer reviews and publishes. A manual run only keeps them as artifacts of the run.
 name: Release
 
