@@ -1601,10 +1601,12 @@ static void damage_recall(struct engine_rocks *r)
     for (struct dirent *entry; (entry = readdir(dir));) {
         if (!starts_with(entry->d_name, DAMAGE_MARK)) continue;
         uint64_t number = strtoull(entry->d_name + strlen(DAMAGE_MARK), NULL, 10);
-        if (file_is_live(r, number))
-            damage_set(r, r->suspect = number, true);
-        else
+        if (file_is_live(r, number)) {
+            r->suspect = number;
+            damage_set(r, number, true);
+        } else {
             damage_mark(r, number, false);
+        }
     }
     (void)closedir(dir);
 }
@@ -2281,9 +2283,11 @@ static void bypass_stand_ins(struct engine_rocks *r)
 {
     struct range_set keys = {0};
     DIR *dir = opendir(r->path);
-    for (uint64_t file; (file = dir_next_sst(dir));)
-        if (rocks_fs_has_stand_in(r->fs, file) && file_describe(r, file, &keys))
-            damage_set(r, r->suspect = file, true);
+    for (uint64_t file; (file = dir_next_sst(dir));) {
+        if (!rocks_fs_has_stand_in(r->fs, file) || !file_describe(r, file, &keys)) continue;
+        r->suspect = file;
+        damage_set(r, file, true);
+    }
     if (dir) (void)closedir(dir);
     if (!keys.count) return;
     struct rocks_salvage *scan = rocks_salvage_new(r->db, r->damaged, r->damaged_count);

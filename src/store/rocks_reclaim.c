@@ -283,8 +283,8 @@ static void survey_region(struct rocks_reclaim *r, const struct span *region, st
     s->failed |= sample.failed; /* The scrubber finds and reports the damage. */
     if (sample.failed) return;
 
-    double bytes = (double)region->bytes, scale = sample.windows ? bytes / sample.windows : 0;
-    double live = sample.windows ? scale * sample.live : bytes;
+    double bytes = (double)region->bytes, scale = sample.windows > 0 ? bytes / sample.windows : 0;
+    double live = sample.windows > 0 ? scale * sample.live : bytes;
     double pinned = scale * sample.pinned;
     double garbage = bytes - live + scale * sample.tombstones * (double)s->tombstone_bytes;
     double rewritten = bytes > (double)s->least_rewritten ? bytes : (double)s->least_rewritten;
