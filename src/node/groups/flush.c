@@ -284,6 +284,5 @@ void groups_flush_tick(struct node *n)
 void groups_retention_tick(struct node *n)
 {
     if (!retention_review(n)) return;
-    for (uint32_t i = 0; i < n->group_count; i++)
-        if (n->group[i]->px) group_update_wal_floor(n->group[i]);
+    for (uint32_t i = 0; i < n->group_count; i++) group_update_wal_floor(n->group[i]);
 }

@@ -221,7 +221,7 @@ static uint64_t first_required(struct group *g, uint64_t first)
 void group_update_wal_floor(struct group *g)
 {
     struct node *n = g->node;
-    if (!g->shard) return;
+    if (!g->px || !g->shard) return; /* a flush can end after its replica has stopped */
     uint64_t replayed = smaller(group_log_start(g) + 1, log_hooks_needed(g));
     uint64_t required = first_required(g, replayed), floor = required;
     for (int i = 0; i < g->config.count; i++) {

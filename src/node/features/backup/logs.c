@@ -180,8 +180,7 @@ void logs_set_cursors(struct backup *b, struct buf *take_cursors)
         if (c->ts && (!other || c->entry.position < other->entry.position))
             map_put(&l->oldest, c->group, c);
     }
-    for (uint32_t i = 0; i < n->group_count; i++)
-        if (n->group[i]->px) group_update_wal_floor(n->group[i]);
+    for (uint32_t i = 0; i < n->group_count; i++) group_update_wal_floor(n->group[i]);
 }
 
 /* ---- the logs of former replicas ---- */
