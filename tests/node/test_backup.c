@@ -392,27 +392,37 @@ static void fake_coordinator_free(struct backup_coordinator *c)
     mem_free(c);
 }
 
-/* Group 2 is archived up to its SEAL. The MERGE is in group 1's log, which no node can upload. */
+/* Group 2 is archived up to its SEAL. The MERGE is in group 1's log, which no node can upload for a
+ * minute, or whose upload takes that long (seed 26428449). */
 TEST(a_merge_that_waits_for_the_store_is_not_taken_for_a_lost_log)
 {
-    struct fixture t;
-    struct buf starts = {0};
     const struct log_cursor cursors[] = {{0, 100, 1, {.position = 10}, 1000},
                                          {100, SLOT_COUNT, 2, {.position = 20}, 1000}};
     const struct log_offer merged = {.end = {0, SLOT_COUNT, 1, {.position = 15}, 2000}, .first = 1};
-    start(&t, 3, 2, 3);
-    struct node *n = node_of(&t);
-    struct backup_coordinator *c = fake_coordinator_new(n, cursors, &merged);
+    for (uint64_t is_slow = 0; is_slow < 2; is_slow++) {
+        struct fixture t;
+        SCOPED_BUF starts = {0};
+        start(&t, 3, 2, 3);
+        /* The real coordinator would reset the record of the stall on its own node. */
+        struct node *n = t.c.member[(cluster_leader(&t.c, 0) + 1) % 3].node;
+        struct backup_coordinator *c = fake_coordinator_new(n, cursors, &merged);
+        struct uploader *u = assign_uploader(c, n->identity.node);
+        u->report.can_upload = is_slow;
+        u->log_order = is_slow;
 
-    for (int round = 0; round < 40; round++) {
-        cluster_run(&t.c, 200);
-        assign_uploader(c, n->identity.node)->reported_at = n->now;
+        for (int round = 0; round < 60; round++) {
+            cluster_run(&t.c, 1000);
+            u->reported_at = n->now;
+            assign_logs(c, &starts);
+        }
+        assert_int_equal(starts.size, 0);
+        u->log_order = 0; /* an order that ends without progress proves the loss */
         assign_logs(c, &starts);
-    }
-    assert_int_equal(starts.size, 0);
+        assert_int_equal(starts.size > 0, is_slow);
 
-    fake_coordinator_free(c);
-    stop(&t);
+        fake_coordinator_free(c);
+        stop(&t);
+    }
 }
 
 /* Group 1 has no cursor yet, and its log has passed the MERGE that group 2's slots wait for. */

@@ -189,6 +189,17 @@ static bool is_stalled(struct backup_coordinator *c, const struct sources *s)
            stall->since + backup_patience(n, s->is_complete ? GAP_INTERVALS : GAP_INTERVALS_ABSENT);
 }
 
+/* Returns true if log is on its way into the index. It may end a stall, however slow the store is.
+ */
+static bool is_log_under_way(struct backup_coordinator *c)
+{
+    for (size_t at = 0; at <= NODE_POSITIONS; at++)
+        if (c->uploader[at].log_order && assign_is_present(c, &c->uploader[at])) return true;
+    for (size_t i = 0; i < ARRAY_COUNT(c->queue, struct data_object); i++)
+        if (ARRAY_AT(c->queue, struct data_object)[i].pieces[0].kind != PIECE_BASE) return true;
+    return false;
+}
+
 /* Moves the cursor's slots to the ends of the newest logs. */
 static void start_anew(const struct sources *s, const struct log_cursor *cursor, struct buf *starts)
 {
@@ -219,12 +230,15 @@ static bool logs_tile_slots(const struct sources *s)
 /* Starts the logs that have no cursor yet, or that are lost, and then all others too. An absorbed
  * group's slots would otherwise wait for a merge that their left neighbour has skipped. A child's
  * slots would need entries that its parent has released. Starting all logs together costs no
- * restore point, because those need all slots. Returns true if it has added to `starts`. */
+ * restore point, because those need all slots. Returns true if the round must order no logs,
+ * because this has added to `starts`, or awaits the earlier orders before it declares a log lost.
+ */
 static bool start_logs(struct backup_coordinator *c, const struct sources *s, struct buf *starts)
 {
     const struct log_cursor *cursor = ARRAY_AT(c->view.cursors, struct log_cursor);
     size_t count = ARRAY_COUNT(c->view.cursors, struct log_cursor), before = starts->size;
     bool stalled = is_stalled(c, s);
+    if (stalled && is_log_under_way(c)) return true;
     if (!logs_tile_slots(s)) return false;
     if (stalled) c->backup->stall = (struct stall){0};
     for (size_t i = 0; i < count; i++)
