@@ -418,10 +418,15 @@ static bool bank_done(struct sim *s, char *missing, size_t size)
     return bank_made_progress(s->bank, missing, size);
 }
 
+static bool snapshots_done(struct sim *s, char *missing, size_t size)
+{
+    s->work_left = snapshot_workload_unread_splits(s->snapshots);
+    return snapshot_workload_made_progress(s->snapshots, missing, size);
+}
+
 static bool others_done(struct sim *s, char *missing, size_t size)
 {
-    return snapshot_workload_made_progress(s->snapshots, missing, size) &&
-           queues_made_progress(s->queues, missing, size) &&
+    return queues_made_progress(s->queues, missing, size) &&
            caches_made_progress(s->caches, missing, size) &&
            readers_made_progress(s->readers, missing, size) &&
            pubsub_workload_made_progress(s->pubsub, missing, size);
@@ -486,6 +491,7 @@ static const struct goal *pursue(struct sim *s, uint64_t began, struct goal *goa
             if (g->done(s, missing, size)) continue;
             uint64_t work = s->work_left + 1, now = world_now(s->w);
             if (!g->least || work < g->least) g->least_at = g->least ? now : began, g->least = work;
+            if (g->done == registers_done && progress_has_closed_scan(s, began)) g->least_at = now;
             if (s->served_at != UINT64_MAX) follow_slowest_client(s, g, began);
             if (now >= g->least_at + regions_stretch(s, g->bound)) return g;
             waits = true;
@@ -515,7 +521,7 @@ static void await_clients(struct sim *s, uint64_t began)
     struct goal goals[] = {{registers_done, LIVENESS_BOUND}, {bank_done, CLIENTS_BOUND},
                            {others_done, CLIENTS_BOUND},     {lists_done, CLIENTS_BOUND},
                            {general_done, CLIENTS_BOUND},    {overload_done, CLIENTS_BOUND},
-                           {general_drained, CLIENTS_BOUND}};
+                           {general_drained, CLIENTS_BOUND}, {snapshots_done, CLIENTS_BOUND}};
     await_all(s, began, goals, COUNT_OF(goals));
 }
 

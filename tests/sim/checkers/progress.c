@@ -1,6 +1,7 @@
 #include "sim/checkers/progress.h"
 
 #include "node/cluster/cluster.h"
+#include "node/coordinator/state/transaction.h"
 #include "node/core/rtt.h"
 #include "node/frontend/frontend.h"
 #include "node/groups/groups.h"
@@ -423,6 +424,21 @@ uint32_t progress_closed_transactions(const struct sim *s)
         }
     }
     return count;
+}
+
+bool progress_has_closed_scan(const struct sim *s, uint64_t before)
+{
+    for (const struct member *m = s->member; m < s->member + s->nodes; m++) {
+        if (m->state != MEMBER_UP || m->isolated) continue;
+        LIST_FOR_EACH (const struct client, c, &m->node->clients.all, link) {
+            const struct request *r = client_first_request(c);
+            const struct transaction *t = c->conn->ended && r ? r->owner.transaction : NULL;
+            if (t && t->parts && t->part[0].scanned_dbs &&
+                m->node->now - r->arrived_at > world_now(s->w) - before)
+                return true;
+        }
+    }
+    return false;
 }
 
 bool progress_closed_clients_are_done(struct sim *s, char *missing, size_t size)

@@ -24,6 +24,9 @@ uint64_t progress_bound_ns(const struct sim *s);
 void progress_await_replies(struct sim *s);
 /* Returns the number of closed connections whose next command is a cross-group transaction. */
 uint32_t progress_closed_transactions(const struct sim *s);
+/* Returns true if a closed connection still runs a transaction that scans a database, and that
+ * arrived before the world's time `before`. Until its deadline, it delays all younger writes. */
+bool progress_has_closed_scan(const struct sim *s, uint64_t before);
 /* A sim_condition: no node still runs commands of a connection that its client has closed. Each
  * such connection must advance by itself. */
 bool progress_closed_clients_are_done(struct sim *s, char *missing, size_t size);

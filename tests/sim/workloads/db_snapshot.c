@@ -360,6 +360,11 @@ bool snapshot_workload_made_progress(const struct snapshot_workload *k, char *mi
     return false;
 }
 
+uint32_t snapshot_workload_unread_splits(const struct snapshot_workload *k)
+{
+    return k && k->next == REQ_SCAN ? k->splits - k->at : REPLY_SPLITS_MAX;
+}
+
 void snapshot_workload_stop_requests(struct snapshot_workload *k)
 {
     if (k) k->quiet = true;

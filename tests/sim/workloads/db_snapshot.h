@@ -17,6 +17,7 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 
 struct sim;
 struct snapshot_workload;
@@ -34,6 +35,8 @@ void snapshot_workload_require_progress(struct snapshot_workload *k);
  * snapshot to be created and read. Otherwise describes the last failed attempt in `missing`. */
 bool snapshot_workload_made_progress(const struct snapshot_workload *k, char *missing, size_t size);
 /* Stops the clients from starting new requests. */
+/* Returns REPLY_SPLITS_MAX unless a snapshot is being read. `k` may be NULL. */
+uint32_t snapshot_workload_unread_splits(const struct snapshot_workload *k);
 void snapshot_workload_stop_requests(struct snapshot_workload *k);
 
 #endif
