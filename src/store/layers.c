@@ -20,6 +20,7 @@ struct part {
     struct buf lo, hi;
     bool wiped;       /* The flush deletes the engine's existing data in this range. */
     uint64_t cleared; /* The classes whose existing data it deletes. */
+    bool has_holes;   /* Only for a range that a split has removed. */
     struct buf record_key, record;
 };
 
@@ -1160,6 +1161,8 @@ void layers_narrow(struct layers *s, struct bytes at, struct bytes record_key, s
            !bytes_equal(record_key, buf_bytes(&s->applied_key)));
     buf_append_bytes(&lo, at);
     parts_add(&s->split_parts, &lo, &s->hi, s->memtable, record_key, record);
+    s->split_parts.list[s->split_parts.count - 1].has_holes =
+        range_set_overlaps(&s->holes, (struct engine_range){at, buf_bytes(&s->hi)});
     memtable_narrow(s->memtable, at);
     buf_deinit(&s->hi);
     s->hi = lo;
@@ -1189,6 +1192,20 @@ void layers_widen(struct layers *s, struct bytes new_hi, struct bytes record_key
 bool layers_has_unflushed_split(const struct layers *s)
 {
     return s->split_parts.count > 0 || s->flush.parts.count > 1;
+}
+
+struct bytes layers_unflushed_hi(const struct layers *s, bool *has_holes)
+{
+    struct bytes hi = buf_bytes(&s->hi);
+    const struct parts *all[] = {&s->split_parts, &s->flush.parts};
+    *has_holes = false;
+    for (int i = 0; i < 2; i++) {
+        for (const struct part *p = all[i]->list; p < all[i]->list + all[i]->count; p++) {
+            if (bytes_compare(hi, buf_bytes(&p->hi)) < 0) hi = buf_bytes(&p->hi);
+            *has_holes |= p->has_holes;
+        }
+    }
+    return hi;
 }
 
 /* ---- checks ---- */

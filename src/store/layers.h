@@ -205,6 +205,9 @@ bool layers_has_wipe(const struct layers *s);
 /* Returns true if the group was split or merged (layers_narrow, layers_widen), and the metadata
  * record of that change has not been flushed to disk yet. */
 bool layers_has_unflushed_split(const struct layers *s);
+/* Returns the end of the key range as it was before the unflushed splits, borrowed until the next
+ * event. Sets *has_holes if the ranges that those splits have removed had holes. */
+struct bytes layers_unflushed_hi(const struct layers *s, bool *has_holes);
 
 /* ---- pins: point-in-time reads ---- */
 

@@ -297,27 +297,51 @@ TEST(keys_that_no_replica_can_read_are_named_and_fail_while_the_others_serve)
     cluster_deinit(&c);
 }
 
-/* Until the split is flushed, no replica has the slots of the damage. That flush takes 5 s here. */
+/* Splits the group in the middle. The first `stuck` nodes cannot flush that for 20 s, so they have
+ * no replica for the upper slots. */
+static void split_without_flush(struct cluster *c, uint32_t stuck)
+{
+    client_sendf(client_open(c, 0), "SYNOD GROUP SPLIT 0");
+    for (int step = 0; step < 100000; step++) {
+        for (uint32_t i = 0; i < stuck; i++) {
+            struct group *g = replica_on(c, i);
+            if (paxos_role(g->px) != PAXOS_LEADER || g->reconcile.reshape_position)
+                g->retention.flush_retry_at = g->node->now + 20000 * MS;
+        }
+        world_run(c->w, world_now(c->w) + 10 * MICROSECOND, NULL);
+    }
+    for (uint32_t i = 0; i < stuck; i++)
+        assert_true(shard_has_unflushed_child(replica_on(c, i)->shard));
+}
+
 TEST(a_split_does_not_get_the_last_copy_of_a_key_removed, CI)
 {
     struct cluster c;
     start(&c, 1);
-    struct group *g = replica_on(&c, 0);
     corrupt(&c, 0, 12000, 12200), scrub(&c, 0);
-    AWAIT(&c, repair_lacks_only_lost(g));
-    client_sendf(client_open(&c, 0), "SYNOD GROUP SPLIT 0");
-    for (int i = 0; g->slot_hi == SLOT_COUNT; i++) {
-        assert_true(i < 100000);
-        if (g->reconcile.reshape_position) g->retention.flush_retry_at = g->node->now + 5000 * MS;
-        world_run(c.w, world_now(c.w) + 10 * MICROSECOND, NULL);
-    }
-    run(&c, 1000);
-    assert_true(shard_has_unflushed_child(g->shard));
-    run(&c, 15000);
+    AWAIT(&c, repair_lacks_only_lost(replica_on(&c, 0)));
+    split_without_flush(&c, 1);
+    run(&c, 30000);
     engine_mem_heal(c.member[0].disk);
     run(&c, 10000);
     assert_int_equal(count_unreadable(&c, 0), 0);
     cluster_deinit(&c);
+}
+
+/* Seed 2000 of the mode bloom. The other copy is in the child, or in a parent that is stuck too. */
+TEST(a_split_that_cannot_be_flushed_does_not_delay_a_repair, CI)
+{
+    for (uint32_t stuck = 1; stuck <= 3; stuck += 2) {
+        struct cluster c;
+        start(&c, 3);
+        split_without_flush(&c, stuck);
+        corrupt(&c, 0, 12000, 12200), scrub(&c, 0);
+        run(&c, 5000);
+        assert_false(engine_mem_is_corrupt(c.member[0].disk));
+        run(&c, 30000);
+        for (uint32_t i = 0; i < 3; i++) assert_int_equal(count_unreadable(&c, i), 0);
+        cluster_deinit(&c);
+    }
 }
 
 TEST(an_absent_node_with_the_last_copy_of_a_key_stays_a_member_and_supplies_it)

@@ -184,8 +184,10 @@ void repair_restart(struct group *g)
     if (!g->shard || (!g->rebuild.repair && !is_damaged)) return;
     struct repair *r = repair_of(g);
     continue_at(r, (struct bytes){0});
-    struct range_set *sets[] = {&r->unreadable, &r->unchecked, &r->doubted, &r->lost};
-    for (size_t i = 0; i < COUNT_OF(sets); i++) shard_clip_ranges(sets[i], g->slot_lo, g->slot_hi);
+    struct range_set *sets[] = {&r->unreadable, &r->unchecked, &r->lost};
+    for (size_t i = 0; i < COUNT_OF(sets); i++)
+        shard_clip_ranges(sets[i], g->slot_lo, repair_slot_hi(g, false));
+    shard_clip_ranges(&r->doubted, g->slot_lo, g->slot_hi);
     range_set_deinit(&r->lost_in_pass), range_set_deinit(&r->unfetched);
     range_set_deinit(&r->fetched);
     if (is_damaged) update_health(r);
@@ -234,7 +236,7 @@ bool repair_check_copies(struct group *g, const struct range_set *unreadable)
 {
     struct range_set own = {0};
     range_set_add_all(&own, unreadable);
-    shard_clip_ranges(&own, g->slot_lo, g->slot_hi);
+    shard_clip_ranges(&own, g->slot_lo, repair_slot_hi(g, false));
     range_set_remove_all(&own, holes_of(g));
     if (g->shard->witness) range_set_deinit(&own);
     struct repair *r = own.count ? repair_of(g) : g->rebuild.repair;
@@ -572,6 +574,7 @@ static bool on_answer(struct repair *r, uint16_t from, const struct diff_message
 
 bool repair_on_message(struct node *n, uint16_t from, struct group *g, const struct diff_message *m)
 {
+    if (m->kind == DIFF_REQUEST) g = repair_source_of(n, g, m);
     struct repair *r = g ? g->rebuild.repair : NULL;
     if (m->kind != DIFF_REQUEST) return !r || on_answer(r, from, m);
     if (from != REPAIR_BACKUP) repair_source_answer(n, from, g, m, r ? &r->unreadable : NULL);
@@ -683,5 +686,5 @@ bool repair_prepare_loss(struct group *g, struct range_set *lacking)
     range_set_add_all(&r->unfetched, &r->unreadable);
     range_set_remove_all(&r->unfetched, &r->lost), range_set_remove_all(&r->unfetched, &r->fetched);
     return !awaits_rows && !r->unfetched.count && !has_unasked_member(r) &&
-           !layers_is_discarding(g->shard->layers);
+           !layers_is_discarding(g->shard->layers) && !shard_has_unflushed_child(g->shard);
 }

@@ -1,6 +1,7 @@
 #include "node/groups/repair_source.h"
 #include "base/mem.h"
 #include "node/core/pace.h"
+#include "node/groups/groups.h"
 #include "node/replica/background.h"
 #include "node/replica/replica.h"
 #include "shard/snapshot.h"
@@ -33,6 +34,26 @@ size_t repair_exchange_bytes(const struct node *n)
 {
     return n->config.snapshot_chunk ? n->config.snapshot_chunk
                                     : node_buffer_limit(n, SNAPSHOT_CHUNK);
+}
+
+uint16_t repair_slot_hi(const struct group *g, bool as_source)
+{
+    bool has_holes;
+    struct bytes hi = layers_unflushed_hi(g->shard->layers, &has_holes);
+    return as_source && has_holes ? g->shard->slot_hi : be16_get(hi.data);
+}
+
+static bool has_slot(const struct group *g, uint16_t slot)
+{
+    return g->px && g->shard && slot >= g->shard->slot_lo && slot < repair_slot_hi(g, true);
+}
+
+struct group *repair_source_of(struct node *n, struct group *g, const struct diff_message *request)
+{
+    struct bytes lo = request->request.range.lo;
+    if (request->request.runs.size || lo.size < 2 || be16_get(lo.data) >= SLOT_COUNT) return g;
+    struct group *child = group_find(n, n->slot_group[be16_get(lo.data)]);
+    return (g && has_slot(g, be16_get(lo.data))) || !child ? g : child;
 }
 
 void repair_flush(struct group *g)
@@ -108,8 +129,9 @@ static void limit_range(struct answer *a, const struct range_set *unreadable)
     struct engine_range *range = &a->m.request.range;
     struct range_set lacking = {0};
     uint8_t end[2];
-    be16_put(end, s->slot_hi);
-    struct bytes hi = be16_get(range->hi.data) < s->slot_hi ? range->hi : bytes_of(end, 2);
+    uint16_t slot_hi = a->m.request.runs.size ? s->slot_hi : repair_slot_hi(a->group, true);
+    be16_put(end, slot_hi);
+    struct bytes hi = be16_get(range->hi.data) < slot_hi ? range->hi : bytes_of(end, 2);
     range_set_add_all(&lacking, layers_holes(s->layers));
     if (unreadable) range_set_add_all(&lacking, unreadable);
     if (range_set_overlaps(&lacking, (struct engine_range){range->lo, hi})) {
@@ -127,8 +149,10 @@ static bool can_answer(struct group *g, const struct diff_message *m)
     const struct shard *s = g && g->px && !g->broken ? g->shard : NULL;
     struct engine_range range = m->request.range;
     if (!s || s->witness || s->applied < m->position || range.lo.size < 2 || range.hi.size < 2 ||
-        bytes_compare(range.lo, range.hi) >= 0 || !group_has_slot(g, be16_get(range.lo.data)))
+        bytes_compare(range.lo, range.hi) >= 0)
         return false;
+    uint16_t slot = be16_get(range.lo.data);
+    if (!(m->request.runs.size ? group_has_slot(g, slot) : has_slot(g, slot))) return false;
     /* A suspect replica has the best data if no other one could lead. */
     if (g->rebuild.suspect >= REPLICA_SUSPECT && !g->rebuild.no_successor) return false;
     /* A check sends no rows. It must not wait for the flush, which this replica's own damage may

@@ -16,4 +16,12 @@ void repair_flush(struct group *g);
 void repair_source_answer(struct node *n, uint16_t to, struct group *g,
                           const struct diff_message *request, const struct range_set *unreadable);
 
+/* Until a split is flushed, the upper slots have no replica on this node, and damage can keep that
+ * flush failing. The parent therefore checks their copies, and answers such checks. Returns the end
+ * of the slots for which the open replica does the former, or if `as_source` is set, the latter. */
+uint16_t repair_slot_hi(const struct group *g, bool as_source);
+/* Returns the group that must answer a request for the group `g`, which may be NULL. That is the
+ * child if the request checks slots that `g` has given up. May return NULL. */
+struct group *repair_source_of(struct node *n, struct group *g, const struct diff_message *request);
+
 #endif

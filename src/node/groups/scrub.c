@@ -240,15 +240,6 @@ static uint64_t voter_absent_since(struct node *n)
     return since;
 }
 
-/* No replica checks the keys of a split's upper half until the split is flushed. The damage may
- * fail that flush, so the repair waits for it only as long as for a voter. */
-static bool has_unflushed_split(const struct node *n)
-{
-    for (uint32_t i = 0; i < n->group_count; i++)
-        if (n->group[i]->shard && shard_has_unflushed_child(n->group[i]->shard)) return true;
-    return false;
-}
-
 /* The damage may fail a flush. Once the memtables are full, the node's groups that lack a voter are
  * stopped anyway, and only the restart ends that. */
 static bool is_stalled_by_failing_flush(const struct node *n)
@@ -269,7 +260,6 @@ static bool may_repair(struct scrub *s)
     /* A voter that has been absent for long is unlikely to return soon. One that comes and goes
      * must not postpone the repair without end. */
     uint64_t since = is_stalled_by_failing_flush(n) ? 0 : voter_absent_since(n);
-    if (has_unflushed_split(n)) since = n->now;
     if (n->now < s->restart_at) return false;
     return !since || n->now >= u64_min(since, s->restart_at) + RESTART_WAIT;
 }
