@@ -418,6 +418,7 @@ static bool commit_failed(struct link *l, const struct client_reply *r, size_t s
     /* Waiting does not help if the batch itself exhausts the node's memory or its request limit. */
     bool exhausts = r ? size > MEMORY_SAFE_BYTES && strstr(l->error, "(node-memory)")
                       : size > REQUEST_SAFE_BYTES;
+    if (r && exhausts && items < 2) return link_fail(l, l->failure, "%s; %s", l->error, l->subject);
     if (items < 2 || !(refused || exhausts)) return false;
     if (l->feed) size /= LINK_CUT_BATCHES;
     l->batch_bytes = (size < l->batch_bytes ? size : l->batch_bytes) / 2;
