@@ -8,6 +8,7 @@
 #include "node/cluster/cluster.h"
 #include "sim/members.h"
 #include "sim/regions.h"
+#include "sim/workloads/general.h"
 #include "sim/workloads/reply.h"
 #include "redis/command/command.h"
 
@@ -205,10 +206,12 @@ static void send_group_command(struct operator* o, enum verb verb)
     }
 }
 
-/* Keeps the number of groups low, so that their positions are reused quickly. */
+/* Keeps the number of groups low, so that their positions are reused quickly. Each change restarts
+ * the scans in transactions, so an endless series may starve them (docs/reference/timings.md). */
 static void send_reshape(struct operator* o)
 {
     uint32_t live;
+    if (general_needs_calm(o->s->general)) return;
     (void)pick_group(o, &live);
     send_group_command(o, live > draw(o, 3, 6) ? VERB_MERGE : VERB_SPLIT);
 }

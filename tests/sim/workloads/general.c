@@ -637,6 +637,15 @@ void general_require_final_reads(struct general *w)
     }
 }
 
+bool general_needs_calm(const struct general *w)
+{
+    for (uint32_t i = 0; w && w->pool.s->fault_free && i < w->pool.count; i++)
+        if (w->pool.client[i].request_name &&
+            world_now(w->pool.s->w) > w->pipeline[i].began_at + HEALTHY_WAIT_MAX / 2)
+            return true;
+    return false;
+}
+
 uint32_t general_backlog(const struct general *w)
 {
     return w ? w->backlog : 0;
