@@ -173,6 +173,22 @@ TEST(a_dial_through_a_relay_that_freezes_does_not_delay_the_direct_connection, C
     cluster_deinit(&c);
 }
 
+TEST(a_refused_dial_through_a_relay_is_repeated_before_the_next_direct_one, CI)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    const struct peer *p = node_peer(c.member[0].node, 2);
+    block(&c, 0, 1, true);
+    world_link(c.w, 0, 2)->refuse_ppm = 1000000;
+    uint64_t end = world_now(c.w) + 10000000000ull;
+    while (!p->relay && world_now(c.w) < end) world_step(c.w);
+    assert_true(p->relay && !p->out_ready);
+    world_link(c.w, 0, 2)->refuse_ppm = 0;
+    cluster_run(&c, 300);
+    assert_true(p->out_ready && p->relay && p->relay_failures == 1);
+    cluster_deinit(&c);
+}
+
 TEST(relays_form_a_chain_if_the_nodes_are_connected_in_a_line, CI)
 {
     struct cluster c;

@@ -28,6 +28,7 @@
 #define HELLO_MAX        4096 /* maximum bytes buffered for a connection before its HELLO */
 #define BACKOFF_FIRST    (20 * MS)
 #define BACKOFF_MAX      (500 * MS)
+#define RELAY_TRIES      3 /* dials through relays that end early, between two direct ones */
 #define PEER_TIMEOUT     (1600 * MS)
 #define MANY_PEERS_TICK  (5 * TICK) /* replaces TICK for visits of all peers if there are many */
 #define STATE_FULL_EVERY 8
@@ -850,6 +851,8 @@ static void out_closed(void *ctx, struct io_conn *c, int error)
                   "that address does not accept TLS with the cluster secret; start the node with "
                   "this release and the same --secret-file",
                   c->peer);
+    /* Another try costs a round trip, whereas the next direct dial would wait for its timeout. */
+    if (p->relay && !p->out_ready) p->tries_relay = ++p->relay_failures % RELAY_TRIES;
     out_down(p);
     p->watch.error = error ? -error : -1;
 }

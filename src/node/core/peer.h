@@ -108,8 +108,9 @@ struct peer {
     struct io_conn *in;          /* dialled by the peer; set after its HELLO */
     uint64_t in_since;           /* the time of that HELLO */
     uint64_t dial_at, backoff;
-    uint16_t relay;     /* the node through which `out` passes (cluster/relay.h); 0: none */
-    bool tries_relay;   /* the next dial uses a relay; clearing it ends a relayed `out` */
+    uint16_t relay;   /* the node through which `out` passes (cluster/relay.h); 0: none */
+    bool tries_relay; /* the next dial uses a relay; clearing it ends a relayed `out` */
+    uint32_t relay_failures;
     bool knows_my_disk; /* it has recorded this node's disk id */
     bool removed;       /* removed from the cluster; freed in the next loop iteration */
     char client[RING_ADDRESS_BYTES], http[RING_ADDRESS_BYTES], zone[RING_ZONE_BYTES];
