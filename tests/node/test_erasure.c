@@ -7,6 +7,7 @@
 #include "node/core/core.h"
 #include "node/features/erasure/erasure.h"
 #include "node/groups/groups.h"
+#include "node/groups/repair.h"
 #include "redis/command/idempotency.h"
 #include "redis/internal/erase.h"
 #include "ring/slot.h"
@@ -430,6 +431,28 @@ static int delete_set_aside(void *ctx, int64_t age_min_s)
 {
     (void)ctx;
     return age_min_s > 0;
+}
+
+/* Seed 26432495. A hole is bounded by keys of the damaged file, and may hide deleted rows. */
+TEST(a_hole_that_appears_after_the_logs_are_clean_holds_the_time_back)
+{
+    struct fixture t;
+    fixture_init(&t, 3, 1);
+    plant_and_delete(&t);
+    request(&t, "SYNOD ERASE");
+    struct node *n = t.c.member[2].node;
+    while (n->ring.erasure.phase != ERASURE_FILES) world_step(t.c.w);
+    struct range_set hole = {0};
+    range_set_add(&hole, (struct engine_range){BYTES("\x01\x01" SECRET), BYTES("\x01\x02")});
+    layers_add_holes(n->group[0]->shard->layers, &hole);
+    range_set_deinit(&hole);
+    cluster_run(&t.c, 3000);
+    assert_true(record(&t)->erased_ms < t.requested_ms);
+    world_enter(t.c.w, 2);
+    repair_restart(n->group[0]);
+    world_leave(t.c.w, 2);
+    expect_gone(&t);
+    fixture_deinit(&t);
 }
 
 TEST(data_that_a_node_has_set_aside_withdraws_the_time_until_an_operator_erases_it)

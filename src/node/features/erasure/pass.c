@@ -24,7 +24,7 @@ static uint64_t tail_of(const struct group *g)
     return (uintptr_t)g->feature[FEATURE_ERASURE];
 }
 
-/* The old rows in a hole may have been deleted long ago. */
+/* The old rows in a hole, and the keys that bound it, may have been deleted long ago. */
 static bool replicas_have_reached(struct node *n, uint64_t fence_ts)
 {
     for (uint32_t i = 0; i < n->group_count; i++) {
@@ -174,6 +174,8 @@ static enum erasure_wait clean_files(struct erasure *x)
     struct engine *e = n->config.engine;
     bool begins = x->pass.step != PASS_ENGINE;
     if (begins && awaits_turn(n)) return ERASURE_WORKING;
+    /* A restart may have removed a damaged file since the previous phase. */
+    if (begins && !replicas_have_reached(n, 0)) return ERASURE_AWAITS_REPLICA;
     if (begins && !erasure_is_by_cron(&n->ring.erasure)) erase_logs(x);
     x->pass.step = PASS_ENGINE;
     struct engine_erasure engine = e->ops->erase(e, begins);
