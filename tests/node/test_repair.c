@@ -665,6 +665,23 @@ TEST(a_partial_replica_keeps_the_log_for_an_absent_voter_even_if_its_disk_fills_
     expect_recovery(&c, r, "$1\r\n2\r\n");
 }
 
+/* Seed 26435919. The absent voter gets the upper group only by replaying the split. */
+TEST(a_complete_half_of_a_partial_replica_keeps_the_log_for_an_absent_voter)
+{
+    struct cluster c;
+    struct roles r = flush_beyond_the_followers(&c, 3);
+    write_through_a_partial_replica(&c, r);
+    client_check(client_open(&c, r.sender), "SYNOD GROUP SPLIT 0 100", ":1\r\n");
+    AWAIT(&c, replica_on(&c, r.receiver)->slot_hi == 100 && is_healthy_voter(&c, r.receiver));
+    for (int i = 0; i < 3; i++) write_keys(&c, r.sender), flush_all(&c);
+    assert_true(group_find(c.member[r.receiver].node, 1)->shard->is_receiving);
+    cluster_kill(&c, r.sender);
+    cluster_start(&c, r.other);
+    AWAIT(&c, cluster_leader(&c, 1) != UINT32_MAX);
+    client_check(client_open(&c, r.other), "GET last", "$1\r\n2\r\n");
+    cluster_deinit(&c);
+}
+
 /* After its restart, the sender does not know how far the absent follower is. */
 TEST(a_partial_replica_skips_the_entries_that_only_the_lost_sender_had_kept)
 {

@@ -64,6 +64,7 @@ static struct repair *repair_of(struct group *g)
     if (!g->rebuild.repair) {
         g->rebuild.repair = mem_alloc(sizeof *g->rebuild.repair);
         *g->rebuild.repair = (struct repair){g, .began_at = g->node->now};
+        g->node->replicas.repairs++;
     }
     group_mark_active(g);
     return g->rebuild.repair;
@@ -112,6 +113,7 @@ void repair_stop(struct group *g)
     buf_deinit(&r->cursor);
     mem_free(r);
     g->rebuild.repair = NULL;
+    g->node->replicas.repairs--;
 }
 
 /* ---- the replica's health ---- */
@@ -165,7 +167,9 @@ static void update_health(struct repair *r)
 {
     struct group *g = r->group;
     struct node *n = g->node;
-    if (replica_is_whole(g) || repair_lacks_only_lost(g)) g->shard->is_receiving = false;
+    /* The child of a split may inherit all holes, and has no replica until the flush. */
+    if ((replica_is_whole(g) || repair_lacks_only_lost(g)) && !shard_has_unflushed_child(g->shard))
+        g->shard->is_receiving = false;
     const char *damage = damage_of(r);
     rebuild_set_damage(g, damage);
     if (damage) return;

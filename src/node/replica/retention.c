@@ -192,6 +192,21 @@ static uint64_t wanted_by(struct group *g, const struct group_peer *gp)
     return is_cheaper ? has + 1 : UINT64_MAX;
 }
 
+/* Returns true if this replica, or one that may have split off from it, is a voter with a part of a
+ * snapshot. An absent member can supply the rest to a child only after it has replayed the split.
+ */
+static bool has_partial_voter(const struct group *g)
+{
+    const struct node *n = g->node;
+    for (uint32_t i = 0; n->replicas.repairs && i < n->group_count; i++) {
+        const struct group *other = n->group[i];
+        if (other->px && other->shard && other->shard->is_receiving && paxos_is_voter(other->px) &&
+            other->slot_lo >= g->slot_hi)
+            return true;
+    }
+    return g->shard->is_receiving && paxos_is_voter(g->px);
+}
+
 /* Returns the first position that must stay even if the disk fills up, given the first one that
  * recovery needs.
  *
@@ -213,8 +228,8 @@ static uint64_t first_required(struct group *g, uint64_t first)
     else
         group_forget_witness_starts(g);
     bool needs_all = g->rebuild.suspect == REPLICA_DAMAGED && g->rebuild.no_successor;
-    needs_all |= g->shard->is_receiving && paxos_is_voter(g->px);
-    if (has_witness(g) || needs_all) has = smaller(has, group_all_durable(g, true));
+    if (has_witness(g) || needs_all || has_partial_voter(g))
+        has = smaller(has, group_all_durable(g, true));
     return smaller(smaller(first, has + 1), n->hooks.replica->transfer_floor(g));
 }
 
