@@ -564,13 +564,32 @@ static uint32_t count_lacking_rows(const struct sim *s)
     return l.count;
 }
 
+/* Returns the sum of the squares of the nodes' replica counts, which each balancing move lowers. */
+static uint32_t measure_imbalance(const struct sim *s)
+{
+    const struct node *map = members_newest_map(s);
+    struct ring_row row;
+    uint32_t sum = 0;
+    for (const struct member *m = s->member; map && m < s->member + s->nodes; m++) {
+        uint32_t count = 0;
+        for (uint32_t g = 0; g < s->groups; g++)
+            count += node_ring_row(map, RING_ROW_GROUP, s->group_id[g], &row) &&
+                     row.group.state != RING_GROUP_FREE &&
+                     paxos_config_member(&row.group.config, m->id) >= 0;
+        sum += count * count;
+    }
+    return sum;
+}
+
 /* Merges run one after the other, so the groups count as work. So do the rows that repairs must
- * still fetch, because a round trip may carry only 300 bytes (seed 26417652). A cluster that keeps
- * splitting and merging, or fetching the same rows, reaches no new minimum. */
+ * still fetch, because a round trip may carry only 300 bytes (seed 26417652), and so does an
+ * imbalance, which may need 80 moves (seed 26431502). A cluster that keeps splitting and merging,
+ * fetching the same rows or moving replicas in a circle reaches no new minimum. */
 static bool has_converged(struct sim *s, char *missing, size_t size)
 {
     uint32_t groups = count_groups(s);
-    s->work_left = (uint64_t)(groups ? groups : SIM_GROUPS_MAX) << 32 | count_lacking_rows(s);
+    s->work_left = (uint64_t)(groups ? groups : SIM_GROUPS_MAX) << 48 |
+                   (uint64_t)count_lacking_rows(s) << 24 | measure_imbalance(s);
     return members_converged(s, missing, size) && lanes_converged(s, missing, size) &&
            zones_converged(s, missing, size) && members_are_balanced(s, missing, size);
 }

@@ -258,6 +258,13 @@ static void probe_end(struct progress *p, struct probe *probe)
     probe->next_at = world_now(p->s->w) + PROBE_INTERVAL;
 }
 
+/* An election may wait for a snapshot, and the configured rate can make that take any time (seed
+ * 26432690). An operator would lift the limit. */
+static void lift_snapshot_rates(struct sim *s, struct node_set hosts)
+{
+    HOST_SET_FOR_EACH (i, &hosts) node_limit_snapshots(s->member[i].node, 0);
+}
+
 static void probe_watch(struct progress *p, enum probe_kind kind)
 {
     struct sim *s = p->s;
@@ -269,6 +276,7 @@ static void probe_watch(struct progress *p, enum probe_kind kind)
         return probe_end(p, probe);
     enum delay delay = delay_of(s, probe, kind);
     if (delay != DELAY_NONE) probe->delayed_ns[delay] += sim_sample_ns(s);
+    if (probe->delayed_ns[DELAY_ELECTION] > SECOND) lift_snapshot_rates(s, probe->hosts);
     if (waited_ns <= probe_bound_ns(s, probe)) return;
     sim_fail(s, SIM_LIVENESS,
              "%s (slots %u, %u) through node %u has not succeeded for %u ms (%u without a "
