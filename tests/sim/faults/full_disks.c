@@ -71,19 +71,36 @@ static bool is_reshaping(const struct node *n)
     return false;
 }
 
+/* Returns true if the host's replica lacks more log than its preallocated space can take. It then
+ * counts as down (docs/reference/limits.md, seed 26435912). */
+static bool cannot_catch_up(const struct full_disks *f, uint32_t host)
+{
+    struct sim *s = f->pool.s;
+    const struct node *n = s->member[host].node;
+    const struct group *g = group_at_slot(n, key_slot(f));
+    struct node_set hosts = running_hosts(s);
+    if (!g->px || n->wal_status.space < WAL_SPACE_SCARCE) return false;
+    HOST_SET_FOR_EACH (i, &hosts) {
+        uint64_t bytes = wal_bytes_since(s->member[i].node->wal, g->id, paxos_next_position(g->px));
+        if (bytes && !wal_can_store(n->wal, bytes, WAL_USE_DATA)) return true;
+    }
+    return false;
+}
+
 /* The simulator's segments are so small that the workloads can use up the preallocated space,
  * for deletes first. G8 then no longer applies. */
 static bool is_excused(const struct full_disks *f)
 {
     struct sim *s = f->pool.s;
     enum wal_space_state limit = f->wanted == PROBE_DEL ? WAL_SPACE_SCARCE : WAL_SPACE_NONE;
-    struct node_set hosts = running_hosts(s);
+    struct node_set hosts = running_hosts(s), able = hosts;
     for (uint32_t i = 0; i < s->nodes; i++) {
         const struct node *n = s->member[i].node;
         if (!node_set_has(node_set_common(f->full, hosts), i)) continue;
         if (n->wal_status.space >= limit || is_reshaping(n)) return true;
+        if (cannot_catch_up(f, i)) node_set_remove(&able, i);
     }
-    return !node_set_has(hosts, f->host) || !majority_must_serve(s, hosts, key_slot(f)) ||
+    return !node_set_has(hosts, f->host) || !majority_must_serve(s, able, key_slot(f)) ||
            majority_awaits_flush(s, hosts, key_slot(f));
 }
 
