@@ -249,6 +249,7 @@ struct sim {
     /* The latency of a link between nodes and the time of a disk write, in the absence of faults.
      * Timeouts are based on latency_ns, which also covers the routes between zones. */
     uint64_t link_ns, latency_ns, write_ns;
+    uint64_t groups_most;    /* since the faults have ended */
     uint64_t work_left;      /* see sim_condition */
     uint64_t served_at;      /* likewise */
     struct regions *regions; /* NULL except in SIM_REGIONS */

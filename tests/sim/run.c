@@ -581,15 +581,17 @@ static uint32_t measure_imbalance(const struct sim *s)
     return sum;
 }
 
-/* Merges run one after the other, so the groups count as work. So do the rows that repairs must
- * still fetch, because a round trip may carry only 300 bytes (seed 26417652), and so does an
- * imbalance, which may need 80 moves (seed 26431502). A cluster that keeps splitting and merging,
- * fetching the same rows or moving replicas in a circle reaches no new minimum. */
+/* Splits and merges run one after the other, so a new maximum or minimum of groups is progress. The
+ * rows that repairs must still fetch count as work, because a round trip may carry only 300 bytes
+ * (seed 26417652). So does an imbalance, which may need 80 moves (seed 26431502). A cluster that
+ * splits and merges, fetches rows or moves replicas in a circle reaches no new minimum. */
 static bool has_converged(struct sim *s, char *missing, size_t size)
 {
-    uint32_t groups = count_groups(s);
-    s->work_left = (uint64_t)(groups ? groups : SIM_GROUPS_MAX) << 48 |
-                   (uint64_t)count_lacking_rows(s) << 24 | measure_imbalance(s);
+    uint64_t groups = count_groups(s);
+    s->groups_most = u64_max(s->groups_most, groups);
+    s->work_left = (SIM_GROUPS_MAX - s->groups_most) << 52 |
+                   (groups ? groups : SIM_GROUPS_MAX) << 42 |
+                   (uint64_t)count_lacking_rows(s) << 21 | measure_imbalance(s);
     return members_converged(s, missing, size) && lanes_converged(s, missing, size) &&
            zones_converged(s, missing, size) && members_are_balanced(s, missing, size);
 }
