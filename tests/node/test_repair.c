@@ -344,6 +344,26 @@ TEST(a_split_that_cannot_be_flushed_does_not_delay_a_repair, CI)
     }
 }
 
+TEST(the_healthy_half_of_a_split_keeps_the_log_for_an_absent_node_with_the_last_copy)
+{
+    struct cluster c;
+    start(&c, 3);
+    cluster_kill(&c, 2);
+    for (uint32_t i = 0; i < 2; i++) corrupt(&c, i, 5000, 5200), scrub(&c, i);
+    run(&c, 5000);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "SYNOD SET dead-node-timeout-ms 5000", "+OK\r\n");
+    client_check(k, "SYNOD GROUP SPLIT 0 4000", ":1\r\n");
+    run(&c, 40000);
+    assert_true(replica_on(&c, 0)->slot_hi == 4000 && !replica_on(&c, 0)->rebuild.suspect);
+    for (int i = 0; i < 10; i++, flush_all(&c))
+        for (int j = 0; j < 10; j++) client_check(k, FILL_STRING "b 20000", ":20000\r\n");
+    cluster_start(&c, 2);
+    run(&c, 30000);
+    assert_int_equal(count_unreadable(&c, 0), 0);
+    cluster_deinit(&c);
+}
+
 TEST(an_absent_node_with_the_last_copy_of_a_key_stays_a_member_and_supplies_it)
 {
     struct cluster c;

@@ -167,9 +167,7 @@ static void update_health(struct repair *r)
 {
     struct group *g = r->group;
     struct node *n = g->node;
-    /* The child of a split may inherit all holes, and has no replica until the flush. */
-    if ((replica_is_whole(g) || repair_lacks_only_lost(g)) && !shard_has_unflushed_child(g->shard))
-        g->shard->is_receiving = false;
+    if (replica_is_whole(g) || repair_lacks_only_lost(g)) g->shard->is_receiving = false;
     const char *damage = damage_of(r);
     rebuild_set_damage(g, damage);
     if (damage) return;

@@ -168,6 +168,34 @@ static uint64_t copy_bytes(const struct group *g)
     return bytes + bytes / 2;
 }
 
+static bool is_damaged(const struct group *g)
+{
+    return g->rebuild.suspect == REPLICA_DAMAGED;
+}
+
+/* An absent member may have the last copy of keys that a damaged replica without a healthy
+ * successor lacks. A voter with a part of a snapshot counts for a majority like a witness. */
+static bool depends_on_absent_members(const struct group *g)
+{
+    if (is_damaged(g) && g->rebuild.no_successor) return true;
+    return g->shard->is_receiving && paxos_is_voter(g->px);
+}
+
+/* Returns true if the replica, or one that may have split off from it, lacks keys as `lacks`
+ * defines it. An absent member can supply them to a child only after it has replayed the split. */
+static bool self_or_child(const struct group *g, bool (*lacks)(const struct group *))
+{
+    const struct node *n = g->node;
+    bool child_has_holes;
+    (void)layers_unflushed_hi(g->shard->layers, &child_has_holes);
+    if (child_has_holes || lacks(g)) return true;
+    for (uint32_t i = 0; n->replicas.repairs && i < n->group_count; i++) {
+        const struct group *child = n->group[i];
+        if (child->px && child->shard && child->slot_lo >= g->slot_hi && lacks(child)) return true;
+    }
+    return false;
+}
+
 /* Returns the first position that is worth keeping for another member, or UINT64_MAX.
  *
  * Entries within the WAL's quota are, unless an erasure leaves the member out. Beyond it, they are
@@ -186,25 +214,10 @@ static uint64_t wanted_by(struct group *g, const struct group_peer *gp)
     if (n->ring.erasure.phase == ERASURE_LOGS && group_member_is_gone(g, gp->node))
         return UINT64_MAX;
     struct wal_backlog backlog = wal_backlog(n->wal, g->id, has + 1);
-    if (!backlog.retained_bytes || g->rebuild.suspect == REPLICA_DAMAGED) return has + 1;
+    if (!backlog.retained_bytes || self_or_child(g, is_damaged)) return has + 1;
     if (group_member_is_gone(g, gp->node)) return UINT64_MAX;
     bool is_cheaper = backlog.bytes <= copy_bytes(g);
     return is_cheaper ? has + 1 : UINT64_MAX;
-}
-
-/* Returns true if this replica, or one that may have split off from it, is a voter with a part of a
- * snapshot. An absent member can supply the rest to a child only after it has replayed the split.
- */
-static bool has_partial_voter(const struct group *g)
-{
-    const struct node *n = g->node;
-    for (uint32_t i = 0; n->replicas.repairs && i < n->group_count; i++) {
-        const struct group *other = n->group[i];
-        if (other->px && other->shard && other->shard->is_receiving && paxos_is_voter(other->px) &&
-            other->slot_lo >= g->slot_hi)
-            return true;
-    }
-    return g->shard->is_receiving && paxos_is_voter(g->px);
 }
 
 /* Returns the first position that must stay even if the disk fills up, given the first one that
@@ -216,9 +229,7 @@ static bool has_partial_voter(const struct group *g)
  *
  * A group with a witness keeps the entries for all members. A majority may consist of one data
  * replica and the witness, so if that replica loses its disk, the witness's log is the only source
- * for the other one. So does a damaged replica without a healthy successor, because an absent
- * member may have the last copy of its unreadable keys. So does a voter with a part of a snapshot,
- * which counts for a majority like a witness. */
+ * for the other one. So does a replica that depends on absent members. */
 static uint64_t first_required(struct group *g, uint64_t first)
 {
     struct node *n = g->node;
@@ -227,8 +238,7 @@ static uint64_t first_required(struct group *g, uint64_t first)
         has = smaller(has, update_witness_start(g));
     else
         group_forget_witness_starts(g);
-    bool needs_all = g->rebuild.suspect == REPLICA_DAMAGED && g->rebuild.no_successor;
-    if (has_witness(g) || needs_all || has_partial_voter(g))
+    if (has_witness(g) || self_or_child(g, depends_on_absent_members))
         has = smaller(has, group_all_durable(g, true));
     return smaller(smaller(first, has + 1), n->hooks.replica->transfer_floor(g));
 }
