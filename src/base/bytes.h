@@ -49,7 +49,7 @@ static inline int bytes_compare(struct bytes a, struct bytes b)
 static inline bool bytes_starts_with(struct bytes a, const char *prefix)
 {
     size_t size = strlen(prefix);
-    return a.size >= size && memcmp(a.data, prefix, size) == 0;
+    return a.size >= size && (!size || memcmp(a.data, prefix, size) == 0);
 }
 
 /* Compares with a C string and ignores ASCII case, as Redis does for command and option names. */

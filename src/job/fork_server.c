@@ -48,8 +48,9 @@ struct fork_server *fork_server_new(const char *program)
 static void server_stop(struct fork_server *n)
 {
     if (!n->pid) return;
+    (void)kill(n->pid,
+               SIGKILL); /* first, because LeakSanitizer starts a process at a normal exit */
     (void)close(n->fd);
-    (void)kill(n->pid, SIGKILL);
     while (waitpid(n->pid, NULL, 0) < 0 && errno == EINTR) continue;
     n->pid = 0;
 }

@@ -72,12 +72,14 @@ TEST(one_rejection_aborts_the_attempt_and_releases_all_groups)
     EXPECT(&r, "let-go 0; let-go 1; let-go 2; void; ");
     db_snapshot_attempt_step(&r.c, DB_SNAPSHOT_EV_YES, 0, note, &r.effects);
     EXPECT(&r, "");
+    buf_deinit(&r.effects);
 
     start(&r);
     step_all(&r, DB_SNAPSHOT_EV_YES);
     buf_clear(&r.effects);
     db_snapshot_attempt_step(&r.c, DB_SNAPSHOT_EV_TIMEOUT, 0, note, &r.effects);
     EXPECT(&r, "let-go 0 kept; let-go 1 kept; let-go 2 kept; void; ");
+    buf_deinit(&r.effects);
 
     start(&r);
     step_all(&r, DB_SNAPSHOT_EV_YES);

@@ -419,7 +419,9 @@ TEST(a_reduce_with_a_giant_key_needs_no_more_memory_than_its_limit, VERIFY)
     assert_string_equal((const char *)out.data, "giant2000000=200000000\n");
     print_message("%.0f MB of input, peak memory %llu KiB\n", (double)in.size / 1e6,
                   (unsigned long long)r.rss_kib_max);
+#if !defined(__SANITIZE_ADDRESS__) /* its quarantine alone holds 256 MiB */
     assert_true(r.rss_kib_max > 0 && r.rss_kib_max < 64 << 10);
+#endif
     buf_deinit(&out);
     buf_deinit(&in);
     buf_deinit(&value);

@@ -42,7 +42,7 @@ static int server_parse(struct server_options *o, struct options_text *text, int
 TEST(a_server_gets_its_defaults_from_the_listening_address)
 {
     struct server_options o;
-    struct options_text text = {0};
+    __attribute__((cleanup(options_text_free))) struct options_text text = {0};
     assert_int_equal(SERVER_PARSE(&o, "--data", "d"), EXIT_DONE);
     assert_string_equal(o.listen, "127.0.0.1:6379");
     assert_string_equal(o.peer, "127.0.0.1:16379");
@@ -60,7 +60,7 @@ TEST(a_server_gets_its_defaults_from_the_listening_address)
 TEST(a_bootstrapping_node_finds_itself_in_the_initial_cluster)
 {
     struct server_options o;
-    struct options_text text = {0};
+    __attribute__((cleanup(options_text_free))) struct options_text text = {0};
     assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--listen", "localhost:7002",
                                   "--initial-cluster",
                                   "127.0.0.1:17001,localhost:17002,127.0.0.1:17003"),
@@ -76,7 +76,7 @@ TEST(a_bootstrapping_node_finds_itself_in_the_initial_cluster)
 TEST(a_node_announces_an_address_that_peers_can_reach)
 {
     struct server_options o;
-    struct options_text text = {0};
+    __attribute__((cleanup(options_text_free))) struct options_text text = {0};
     assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--listen", "0.0.0.0:7002",
                                   "--initial-cluster",
                                   "192.0.2.7:17002,127.0.0.1:17002,127.0.0.1:17003"),
@@ -102,7 +102,7 @@ TEST(a_node_announces_an_address_that_peers_can_reach)
 TEST(usage_errors_and_failures_have_different_exit_statuses)
 {
     struct server_options o;
-    struct options_text text = {0};
+    __attribute__((cleanup(options_text_free))) struct options_text text = {0};
     assert_int_equal(SERVER_PARSE(&o, "--groups", "3"), EXIT_USAGE); /* no --data */
     assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--groups", "0"), EXIT_USAGE);
     assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--groups", "99999"), EXIT_USAGE);
@@ -134,13 +134,12 @@ TEST(the_command_line_overrides_the_config_file)
     close(fd);
 
     struct server_options o;
-    struct options_text text = {0};
+    __attribute__((cleanup(options_text_free))) struct options_text text = {0};
     assert_int_equal(SERVER_PARSE(&o, "--groups", "7", "--config", path), EXIT_DONE);
     assert_string_equal(o.data_dir, "/some dir");
     assert_int_equal(o.groups, 7);
     assert_int_equal(o.read_mode, SERVER_READ_QUORUM);
     assert_int_equal(o.io, SERVER_IO_EPOLL);
-    options_text_free(&text);
     unlink(path);
 }
 
@@ -153,7 +152,7 @@ TEST(cluster_options_work_on_the_command_line_and_in_the_config_file)
     close(fd);
 
     struct server_options o[2];
-    struct options_text text = {0};
+    __attribute__((cleanup(options_text_free))) struct options_text text = {0};
     assert_int_equal(SERVER_PARSE(&o[0], "--data", "d", "--initial-cluster", "127.0.0.1:16379",
                                   "--hold-cluster-version", "--no-client-handoff",
                                   "--restored-from-backup", "--dead-node-timeout", "120s",
@@ -167,7 +166,6 @@ TEST(cluster_options_work_on_the_command_line_and_in_the_config_file)
         assert_int_equal(o[k].dead_node_timeout_s, 120);
         assert_int_equal(o[k].wal_segment, 16u << 20);
     }
-    options_text_free(&text);
     unlink(path);
 }
 

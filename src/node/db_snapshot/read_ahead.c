@@ -68,7 +68,7 @@ static enum engine_result read_from(struct read_ahead *a, struct bytes from, str
     buf_clear(&a->rows);
     a->count = a->next = 0;
     buf_clear(&a->hi);
-    keys_slot(&a->hi, (uint16_t)(be16_get(lo.data) + 1));
+    if (lo.size >= 2) keys_slot(&a->hi, (uint16_t)(be16_get(lo.data) + 1));
     if (bytes_compare(buf_bytes(&a->hi), hi) < 0) {
         buf_clear(&a->hi);
         buf_append_bytes(&a->hi, hi);

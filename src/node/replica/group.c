@@ -402,6 +402,7 @@ void group_message(struct group *g, struct bytes payload, struct shared_buf *par
         n->stats.bad_frames++;
         return;
     }
+    if (g->broken || n->lifecycle.dead) return; /* nothing would release the values */
     for (uint32_t i = 0; i < m.entry_count; i++) {
         if (values[i].size)
             entries[i].value =
