@@ -648,7 +648,7 @@ bool general_needs_calm(const struct general *w)
 
 uint32_t general_backlog(const struct general *w)
 {
-    return w ? w->backlog : 0;
+    return w ? w->backlog + (uint32_t)__builtin_popcountll(w->unread) : 0;
 }
 
 bool general_made_progress(const struct general *w, char *missing, size_t size)

@@ -23,7 +23,8 @@ void general_stop_requests(struct general *w);
 void general_require_final_reads(struct general *w);
 /* Returns true if the run has no faults, and a request has used up half of its time. */
 bool general_needs_calm(const struct general *w);
-/* Returns how many requests that were open at general_stop_requests have not succeeded. */
+/* Returns how many requests that were open at general_stop_requests, and how many final reads, have
+ * not succeeded. */
 uint32_t general_backlog(const struct general *w);
 /* Returns true if no request is open or still required. Otherwise describes one in `missing`. */
 bool general_made_progress(const struct general *w, char *missing, size_t size);
