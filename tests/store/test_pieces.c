@@ -33,7 +33,7 @@ static void store_init(struct store *s, struct engine_rocks_options options)
     *s = (struct store){"/tmp/synod-test-XXXXXX", options};
     assert_non_null(mkdtemp(s->dir));
     s->options.path = s->dir;
-    s->options.cache_bytes = 8u << 20;
+    s->options.cache_bytes = 512u << 20; /* Each of its 64 shards has room for all pieces. */
     store_reopen(s);
 }
 
