@@ -2,6 +2,7 @@
 
 #include <rocksdb/env.h>
 #include <rocksdb/sst_file_writer.h>
+#include <rocksdb/table.h>
 
 #include <cstring>
 
@@ -50,6 +51,9 @@ void StandInFileSystem::replace(const std::string &file)
     std::unique_ptr<rocksdb::Env> memory(rocksdb::NewMemEnv(rocksdb::Env::Default()));
     rocksdb::Options options;
     options.env = memory.get();
+    rocksdb::BlockBasedTableOptions table;
+    table.format_version = 5; /* From 6 on, the footer's checksum depends on its offset. */
+    options.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
     rocksdb::SstFileWriter writer(rocksdb::EnvOptions(), options);
     std::string sst;
     if (!writer.Open("/sst").ok() || !writer.Put(std::string(8, '\xff'), "").ok() ||

@@ -90,6 +90,11 @@ static void flip_before(struct store *s, size_t file, uint64_t per_mille, off_t 
     int fd = open(found.gl_pathv[file % found.gl_pathc], O_RDWR);
     assert_int_equal(fstat(fd, &st), 0);
     off_t at = st.st_size * (off_t)per_mille / 1000 - back;
+    /* No checksum covers this property's 8 bytes, so their damage counts as the manifest's. */
+    char before[sizeof "global_seqno" - 1 + 7];
+    if (pread(fd, before, sizeof before, at - (off_t)sizeof before) > 0 &&
+        memmem(before, sizeof before, "global_seqno", 12))
+        at -= 8;
     assert_int_equal(pread(fd, &byte, 1, at), 1);
     assert_int_equal(pwrite(fd, &(uint8_t){byte ^ 1}, 1, at), 1);
     close(fd);
