@@ -8,6 +8,10 @@
 #include "script/engine.h"
 #include "shard/key_layout.h"
 
+#define READ_NS     300ull /* the least that a view charges for a read */
+#define STOPS_MAX   400
+#define STOPS_EVERY 4 /* requests */
+
 /* A node's limits, scaled down, so that a request of a few KiB can reach them. */
 #define LIMIT (256u << 10)
 static const struct world_limits usual = {LIMIT, LIMIT, LIMIT, .work_ns = 50 * 1000000};
@@ -68,6 +72,14 @@ static bool names_a_scan(const struct cmd_args *a)
     return false;
 }
 
+/* Any read can be the one that exceeds the CPU limit, even of a row that was just read. */
+static void stop_at_each_read(struct session *s, const struct cmd_args *a, uint64_t work_ns)
+{
+    struct world_limits l = usual;
+    for (l.work_ns = 1; l.work_ns < u64_min(work_ns, STOPS_MAX * READ_NS); l.work_ns += READ_NS)
+        (void)world_try(&s->world, a, l, &s->other_reply);
+}
+
 static void check_limits(struct session *s, const struct command *c, const struct cmd_args *a)
 {
     buf_deinit(&s->reply);
@@ -79,6 +91,7 @@ static void check_limits(struct session *s, const struct command *c, const struc
         grammar_print(a);
         fail_msg("this request had a peak allocation of %zu bytes", peak);
     }
+    if (s->stats->requests % STOPS_EVERY == 0) stop_at_each_read(s, a, s->world.view.work);
     if (!world_try(&s->world, a, tight_limits(&s->grammar), &s->other_reply)) {
         s->stats->interrupted++;
     } else if (done && !(c->flags & CMD_SCANS_KEYSPACE) && !names_a_scan(a) &&
@@ -125,6 +138,27 @@ static void step(struct session *s)
     grammar_note_reply(g, run(s, &a));
 }
 
+/* Random requests hardly ever build trees of several levels with expiring or pending elements. */
+static void add_deep_keys(struct world *w)
+{
+    static const char script[] =
+        "redis.call('xgroup','create',KEYS[5],'m0',0,'mkstream') "
+        "for i=1,200 do local m='m'..i "
+        "redis.call('hsetex',KEYS[1],'px',i*i*9,'fields',1,m,i) redis.call('rpush',KEYS[2],m) "
+        "redis.call('sadd',KEYS[3],m) redis.call('zadd',KEYS[4],i%7,m) "
+        "redis.call('xadd',KEYS[5],i..'-1','m1',i) "
+        "redis.call('xreadgroup','group','m0','m'..i%2,'streams',KEYS[5],'>') end";
+    static const uint32_t hash_list_set_zset_stream[] = {9, 12, 15, 18, 24};
+    struct buf key[5] = {0};
+    struct bytes v[3 + 5] = {BYTES("eval"), bytes_str(script), BYTES("5")};
+    for (int i = 0; i < 5; i++) {
+        grammar_key(hash_list_set_zset_stream[i], &key[i]);
+        v[3 + i] = buf_bytes(&key[i]);
+    }
+    assert_string_equal(world_run_args(w, v, 3 + 5), "nil");
+    for (int i = 0; i < 5; i++) buf_deinit(&key[i]);
+}
+
 void session_run(struct bytes choices, struct session_stats *stats)
 {
     struct session s = {.stats = stats, .trace = getenv("FUZZ_TRACE")};
@@ -135,6 +169,7 @@ void session_run(struct bytes choices, struct session_stats *stats)
     s.world.scripts = script_engine_runner(engine);
     if (choices.size && choices.data[0] % 3 == 0)
         EXTENSION_FOR_EACH (session_setups, setup) setup->add_data(&s.world);
+    if (choices.size && choices.data[0] % 4 == 1) add_deep_keys(&s.world);
     s.world.limits = usual;
     if (grammar_one_in(&s.grammar, 4))
         assert_true(notify_parse_flags(BYTES("KEA"), &s.world.events));

@@ -607,7 +607,7 @@ static bool sweep(struct view *v, struct bytes key, int max)
     size_t bytes = 0;
     for (int i = 0; i < max && bytes < SWEEP_BYTES && is_expired(v, earliest_expiry(due)); i++) {
         if (!i && !object_may_expire(v, key, v->now_ms)) break;
-        (void)counted_map_at(due, 0, &p);
+        if (!counted_map_at(due, 0, &p)) break;
         struct bytes field = bytes_of(p.key.data + 8, p.key.size - 8);
         if (!counted_map_find(&e.maps.map[0], field, &p)) break;
         /* The event of each field may repeat the key, and all must fit (messages_bytes_max). */
