@@ -15,7 +15,9 @@ The second one injects the faults of nemesis.py, while Porcupine judges the tran
 rate must return to 80% of its first level.
 
 Without --minutes only the trend detector is tested, which is what `make verify` does."""
+import atexit
 import collections
+import fcntl
 import itertools
 import math
 import os
@@ -661,12 +663,26 @@ def soak_with_faults(env, nemesis):
     check_logs(nemesis)
 
 
+def claim_the_machine():
+    """A build or a second run would keep the rate from returning. Linux divides CPU time between
+    sessions before it looks at a process's nice value (tools/idle), so the session needs one too.
+    """
+    try:
+        fcntl.flock(os.open("/tmp/synod-random-faults.lock", os.O_CREAT | os.O_RDONLY), fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        sys.exit("another run with random faults is in progress on this machine; wait for it or stop it")
+    os.nice(-10)
+    if (session := pathlib.Path("/proc/self/autogroup")).exists():
+        atexit.register(session.write_text, session.read_text(encoding="ascii").split()[-1])
+        session.write_text("-10", encoding="ascii")
+
+
 @scenario(limit=None, backends=("auto",), real_timers=True)
 def the_guarantees_hold_under_random_faults(env):
     if not (env.options.minutes and env.options.history):
         raise Skip("make test JOB=faults runs it")
+    claim_the_machine()
     nemesis = Nemesis(env, choose_layout(env.rng))
-    os.nice(-10)  # Otherwise a build on this machine can keep the rate from returning.
 
     def record(*result):
         if env.options.record:
