@@ -142,6 +142,16 @@ bool repair_lacks_only_lost(const struct group *g)
            !needs_more_than(g->rebuild.repair, repair_lost(g));
 }
 
+bool repair_any_above(const struct group *g, bool (*lacks)(const struct group *))
+{
+    const struct node *n = g->node;
+    for (uint32_t i = 0; n->replicas.repairs && i < n->group_count; i++) {
+        const struct group *child = n->group[i];
+        if (child->px && child->shard && child->slot_lo >= g->slot_hi && lacks(child)) return true;
+    }
+    return false;
+}
+
 /* Such a replica counts as damaged from the start, because a healthy one would at once release the
  * log that an absent member with the last copy needs. */
 static bool may_have_old_damage(const struct group *g)

@@ -59,6 +59,9 @@ bool repair_check_copies(struct group *g, const struct range_set *unreadable);
 const struct range_set *repair_lost(const struct group *g);
 /* Returns true if the replica lacks keys, and no other replica can read any of them. */
 bool repair_lacks_only_lost(const struct group *g);
+/* Returns true if `lacks` holds for one of the node's replicas with higher slots than `g`. It must
+ * hold only for replicas that are being repaired. */
+bool repair_any_above(const struct group *g, bool (*lacks)(const struct group *));
 /* Returns the commit timestamp that a restore point must include to supply the lost keys. */
 uint64_t repair_lost_ts(const struct group *g);
 /* Prepares to give up the lost ranges, and must be repeated until it returns true. By then every

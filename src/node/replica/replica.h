@@ -37,6 +37,7 @@ struct replica_hooks {
     void (*member_left)(struct group *g, struct group_peer *gp);
     /* Returns the oldest log index that must be kept for the receivers of snapshots. */
     uint64_t (*transfer_floor)(const struct group *g);
+    bool (*any_above)(const struct group *g, bool (*lacks)(const struct group *)); /* repair.h */
     waits_wake *wake; /* a key that a blocked client waits for was written */
     /* pubsub_publish and pubsub_is_confirmed (frontend/pubsub/pubsub_bus.h) */
     int64_t (*publish)(struct node *n, struct bytes messages, struct bytes stamps,

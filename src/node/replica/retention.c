@@ -185,15 +185,9 @@ static bool depends_on_absent_members(const struct group *g)
  * defines it. An absent member can supply them to a child only after it has replayed the split. */
 static bool self_or_child(const struct group *g, bool (*lacks)(const struct group *))
 {
-    const struct node *n = g->node;
     bool child_has_holes;
     (void)layers_unflushed_hi(g->shard->layers, &child_has_holes);
-    if (child_has_holes || lacks(g)) return true;
-    for (uint32_t i = 0; n->replicas.repairs && i < n->group_count; i++) {
-        const struct group *child = n->group[i];
-        if (child->px && child->shard && child->slot_lo >= g->slot_hi && lacks(child)) return true;
-    }
-    return false;
+    return child_has_holes || lacks(g) || g->node->hooks.replica->any_above(g, lacks);
 }
 
 /* Returns the first position that is worth keeping for another member, or UINT64_MAX.
