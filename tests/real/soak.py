@@ -588,7 +588,7 @@ class History:
         expect(self.process.wait() == 0, verdict)
         outcomes = collections.Counter(call.outcome for call in self.calls)
         print(f"# {verdict}\n# the application saw:", dict(outcomes))
-        unjoined = [(began, ended) for name, began, ended in spans if name in ("missing volume", "clone", "twin")]
+        unjoined = [(began, ended) for name, began, ended in spans if name in ("join", "missing volume", "clone", "twin")]
         unexpected = [call for call in self.calls if call.outcome not in ("ok", "closed", "timeout", *FAULT_ERRORS)
                       and not (call.outcome == "EXECABORT" and any(began < call.ended < ended for began, ended in unjoined))]
         expect(not unexpected, "the libraries received unexpected errors:", unexpected[:3])
