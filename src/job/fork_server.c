@@ -48,8 +48,8 @@ struct fork_server *fork_server_new(const char *program)
 static void server_stop(struct fork_server *n)
 {
     if (!n->pid) return;
-    (void)kill(n->pid,
-               SIGKILL); /* first, because LeakSanitizer starts a process at a normal exit */
+    /* Closing first would begin a normal exit, in which LeakSanitizer starts another process. */
+    (void)kill(n->pid, SIGKILL);
     (void)close(n->fd);
     while (waitpid(n->pid, NULL, 0) < 0 && errno == EINTR) continue;
     n->pid = 0;

@@ -28,7 +28,7 @@
 #define HELLO_MAX        4096 /* maximum bytes buffered for a connection before its HELLO */
 #define BACKOFF_FIRST    (20 * MS)
 #define BACKOFF_MAX      (500 * MS)
-#define RELAY_TRIES      3 /* dials through relays that end early, between two direct ones */
+#define RELAY_TRIES      3 /* refused dials through a relay before the next direct dial */
 #define PEER_TIMEOUT     (1600 * MS)
 #define MANY_PEERS_TICK  (5 * TICK) /* replaces TICK for visits of all peers if there are many */
 #define STATE_FULL_EVERY 8

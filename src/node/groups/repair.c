@@ -142,6 +142,7 @@ bool repair_lacks_only_lost(const struct group *g)
            !needs_more_than(g->rebuild.repair, repair_lost(g));
 }
 
+/* A split keeps the lower slots in the parent, so all of its descendants lie above it. */
 bool repair_any_above(const struct group *g, bool (*lacks)(const struct group *))
 {
     const struct node *n = g->node;
