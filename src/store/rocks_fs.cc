@@ -623,6 +623,16 @@ static rocksdb::Options reader_options(bool with_filter)
     return options;
 }
 
+/* No checksum covers the 8 bytes of a file's sequence number, and the store leaves them zero (see
+ * NewRandomRWFile). A reader accepts other values, but a store cannot open such a file. */
+static rocksdb::Status check_sequence_number(const rocksdb::TableProperties &found)
+{
+    auto number = found.user_collected_properties.find("rocksdb.external_sst_file.global_seqno");
+    if (number == found.user_collected_properties.end() || number->second == std::string(8, '\0'))
+        return rocksdb::Status::OK();
+    return rocksdb::Status::Corruption("the file's sequence number has changed");
+}
+
 enum rocks_verdict rocks_fs_verify(struct rocks_fs *fs, const struct rocks_check *check, char *why,
                                    size_t why_size)
 {
@@ -638,6 +648,7 @@ enum rocks_verdict rocks_fs_verify(struct rocks_fs *fs, const struct rocks_check
         guard->unreadable = false;
         s = reader.Open(check->file);
         if (s.ok()) s = reader.VerifyChecksum();
+        if (s.ok() && check->db) s = check_sequence_number(*reader.GetTableProperties());
         if (s.ok() && check->db)
             s = check_identity(check->db, check->file, first_key, *reader.GetTableProperties());
         /* Otherwise retry without direct I/O, which some file systems lack. */
@@ -649,20 +660,34 @@ enum rocks_verdict rocks_fs_verify(struct rocks_fs *fs, const struct rocks_check
     return unknown ? ROCKS_FILE_UNKNOWN : ROCKS_FILE_DAMAGED;
 }
 
-bool rocks_fs_cannot_open(struct rocks_fs *fs, uint64_t file, bool with_filter)
+/* If the file opens, sets *number_offset to the place of its sequence number, or to 0 for none. */
+static bool cannot_open(struct rocks_fs *fs, uint64_t file, bool strictly, uint64_t *number_offset)
 {
     auto guard = std::make_shared<Guard>(fs->path.c_str(), nullptr, nullptr, nullptr);
     std::unique_ptr<rocksdb::Env> env = fs->env_over(guard);
-    rocksdb::Options options = reader_options(with_filter);
+    rocksdb::Options options = reader_options(strictly);
     options.env = env.get();
-    rocksdb::Status s = rocksdb::SstFileReader(options).Open(fs->sst_path(file));
+    rocksdb::SstFileReader reader(options);
+    rocksdb::Status s = reader.Open(fs->sst_path(file));
+    if (s.ok()) *number_offset = reader.GetTableProperties()->external_sst_file_global_seqno_offset;
+    if (s.ok() && strictly) s = check_sequence_number(*reader.GetTableProperties());
     return is_damage(s) && !guard->unreadable && file_bytes(fs->sst_path(file));
+}
+
+bool rocks_fs_cannot_open(struct rocks_fs *fs, uint64_t file, bool strictly)
+{
+    uint64_t unused;
+    return cannot_open(fs, file, strictly, &unused);
 }
 
 void rocks_fs_tolerate(struct rocks_fs *fs, rocksdb_options_t *options, uint64_t file)
 {
     auto *table = options->rep.table_factory->GetOptions<rocksdb::BlockBasedTableOptions>();
-    if (!rocks_fs_cannot_open(fs, file, false)) return table->filter_policy.reset();
+    uint64_t number_offset = 0;
+    if (!cannot_open(fs, file, false, &number_offset)) {
+        if (number_offset) fs->stand_ins->mask(fs->sst_path(file), number_offset);
+        return table->filter_policy.reset();
+    }
     options->rep.verify_sst_unique_id_in_manifest = false;
     fs->stand_ins->replace(fs->sst_path(file));
 }

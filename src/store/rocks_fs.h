@@ -117,10 +117,12 @@ enum rocks_verdict {
 /* Verifies all checksums of an SST. Unless it is intact, writes a one-line reason to `why`. */
 enum rocks_verdict rocks_fs_verify(struct rocks_fs *fs, const struct rocks_check *check, char *why,
                                    size_t why_size);
-/* Returns true if the SST with this number exists, but is too damaged to be opened. */
-bool rocks_fs_cannot_open(struct rocks_fs *fs, uint64_t file, bool with_filter);
-/* Lets the closed store open with `options` despite such a file. If only its filter is damaged, the
- * store then uses no filters. Otherwise the file gets a stand-in (rocks_stand_in.hh). */
+/* Returns true if the SST with this number exists, but is too damaged to be opened. With
+ * `strictly`, a damaged filter or sequence number counts too, although the rows are readable. */
+bool rocks_fs_cannot_open(struct rocks_fs *fs, uint64_t file, bool strictly);
+/* Lets the closed store open with `options` despite such a file. If its rows are readable, the
+ * store then uses no filters, and takes the file's sequence number from the manifest. Otherwise the
+ * file gets a stand-in (rocks_stand_in.hh). */
 void rocks_fs_tolerate(struct rocks_fs *fs, rocksdb_options_t *options, uint64_t file);
 bool rocks_fs_has_stand_in(struct rocks_fs *fs, uint64_t file);
 /* Returns the size of that SST's contents, or 0 if it is unknown. */

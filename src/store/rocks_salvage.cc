@@ -187,6 +187,22 @@ struct rocks_salvage {
     std::vector<Range> ranges; /* Those that remain, the lowest last. */
     string from;               /* The keys below it are done. */
 
+    /* RocksDB reads the properties of a closed file without opening the rest of it. An iterator's
+     * filter sees only the files that did open. */
+    bool opens(const rocksdb::Range &first_key, const Identity &file)
+    {
+        bool seen = false;
+        rocksdb::ReadOptions read;
+        read.ignore_range_deletions = true;
+        read.iterate_upper_bound = &first_key.limit;
+        read.table_filter = [&](const rocksdb::TableProperties &opened) {
+            seen |= identity_of(opened) == file;
+            return false;
+        };
+        std::unique_ptr<rocksdb::Iterator>(db->NewIterator(read))->Seek(first_key.start);
+        return seen;
+    }
+
     void add(const rocksdb::LiveFileMetaData &file)
     {
         string first_end = file.smallestkey + '\0';
@@ -195,9 +211,8 @@ struct rocks_salvage {
         db->GetPropertiesOfTablesInRange(db->DefaultColumnFamily(), &first, 1, &near)
             .PermitUncheckedError();
         auto known = near.find(file.db_path + file.name);
-        if (known != near.end())
-            files.insert(identity_of(*known->second));
-        else
+        if (known != near.end()) files.insert(identity_of(*known->second));
+        if (known == near.end() || !opens(first, identity_of(*known->second)))
             lost_files.insert(file.file_number);
         ranges.push_back({file.smallestkey, file.largestkey + '\0', known == near.end()});
     }

@@ -43,6 +43,26 @@ class StandIn : public rocksdb::FSRandomAccessFile
     const std::string &contents;
 };
 
+class Masked : public rocksdb::FSRandomAccessFileOwnerWrapper
+{
+  public:
+    Masked(std::unique_ptr<rocksdb::FSRandomAccessFile> &&file, uint64_t offset)
+        : FSRandomAccessFileOwnerWrapper(std::move(file)), first(offset)
+    {
+    }
+    IOStatus Read(uint64_t at, size_t size, const rocksdb::IOOptions &o, rocksdb::Slice *result,
+                  char *scratch, rocksdb::IODebugContext *d) const override
+    {
+        IOStatus s = target()->Read(at, size, o, result, scratch, d);
+        for (uint64_t i = first; s.ok() && i < first + sizeof(uint64_t); i++)
+            if (i >= at && i - at < result->size()) scratch[i - at] = 0;
+        return s;
+    }
+
+  private:
+    const uint64_t first;
+};
+
 } /* namespace */
 
 /* Each stand-in is written anew, because RocksDB identifies a file by its writer's random id. */
@@ -68,7 +88,11 @@ IOStatus StandInFileSystem::NewRandomAccessFile(const std::string &f, const rock
                                                 rocksdb::IODebugContext *d)
 {
     auto found = contents.find(f);
-    if (found == contents.end()) return target()->NewRandomAccessFile(f, o, r, d);
-    r->reset(new StandIn(found->second));
-    return IOStatus::OK();
+    if (found != contents.end()) {
+        r->reset(new StandIn(found->second));
+        return IOStatus::OK();
+    }
+    IOStatus s = target()->NewRandomAccessFile(f, o, r, d);
+    if (s.ok() && masks.count(f)) r->reset(new Masked(std::move(*r), masks.at(f)));
+    return s;
 }

@@ -26,6 +26,11 @@ class StandInFileSystem : public rocksdb::FileSystemWrapper
     }
     /* `file` is the path by which the store opens it. */
     void replace(const std::string &file);
+    /* Makes the 8 bytes at `offset` read as zeros, in a file that is otherwise kept. */
+    void mask(const std::string &file, uint64_t offset)
+    {
+        masks[file] = offset;
+    }
     bool replaces(const std::string &file) const
     {
         return contents.count(file);
@@ -36,6 +41,7 @@ class StandInFileSystem : public rocksdb::FileSystemWrapper
 
   private:
     std::map<std::string, std::string> contents;
+    std::map<std::string, uint64_t> masks;
 };
 
 #endif

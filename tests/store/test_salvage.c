@@ -90,11 +90,6 @@ static void flip_before(struct store *s, size_t file, uint64_t per_mille, off_t 
     int fd = open(found.gl_pathv[file % found.gl_pathc], O_RDWR);
     assert_int_equal(fstat(fd, &st), 0);
     off_t at = st.st_size * (off_t)per_mille / 1000 - back;
-    /* No checksum covers this property's 8 bytes, so their damage counts as the manifest's. */
-    char before[sizeof "global_seqno" - 1 + 7];
-    if (pread(fd, before, sizeof before, at - (off_t)sizeof before) > 0 &&
-        memmem(before, sizeof before, "global_seqno", 12))
-        at -= 8;
     assert_int_equal(pread(fd, &byte, 1, at), 1);
     assert_int_equal(pwrite(fd, &(uint8_t){byte ^ 1}, 1, at), 1);
     close(fd);
@@ -366,32 +361,78 @@ TEST(a_snapshot_from_before_a_salvage_still_reads_the_damaged_file)
     store_deinit(&s);
 }
 
+/* Returns how many bytes before the end of a file its sequence number starts. */
+static off_t sequence_number_place(struct store *s, size_t file)
+{
+    char pattern[100], tail[4000];
+    glob_t found;
+    (void)snprintf(pattern, sizeof pattern, "%s/*.sst", s->dir);
+    assert_int_equal(glob(pattern, 0, NULL, &found), 0);
+    int fd = open(found.gl_pathv[file], O_RDONLY);
+    assert_true(lseek(fd, -(off_t)sizeof tail, SEEK_END) > 0);
+    assert_int_equal(read(fd, tail, sizeof tail), sizeof tail);
+    const char *name = memmem(tail, sizeof tail, "global_seqno", 12);
+    assert_non_null(name);
+    close(fd);
+    globfree(&found);
+    return tail + sizeof tail - (name + 12);
+}
+
+/* Repairs the damage in the file of write_middle, and reopens the store whenever it asks for that,
+ * as a node does. Returns the number of lost keys. */
+static uint32_t repair_middle(struct store *s)
+{
+    struct range_set lost = {0};
+    scrub_all(s);
+    int result = world_salvage(s->engine, &lost);
+    if (result == -ESTALE) reopen(s), scrub_all(s), result = world_salvage(s->engine, &lost);
+    assert_int_equal(result, 0);
+    check_ranges(s, &lost);
+    write_batch(s);
+    assert_int_equal(s->engine->ops->repair(s->engine, &(struct engine_source){no_rows}), 0);
+    reopen(s);
+    assert_false(s->engine->ops->suspects_damage(s->engine));
+    uint32_t count = check_keys(s, &lost);
+    assert_in_range(count, 0, KEYS / 3 + 2);
+    range_set_deinit(&lost);
+    store_deinit(s);
+    return count;
+}
+
 /* The last 1,800 bytes have the filter, the index, the properties and the footer. RocksDB reads
  * more of them when it opens a file in level 0, such as the seventh. */
 TEST(a_store_opens_and_works_with_a_bad_byte_anywhere_in_a_file_s_metadata, CI)
 {
     uint32_t harmless = 0;
     for (off_t back = 1; back < 1800; back += 71) {
-        struct store s;
-        struct range_set lost = {0};
-        store_init(&s, 1);
-        size_t file = back % 2 ? 3 : 6;
-        while (s.batch < file) write_batch(&s);
-        write_middle(&s);
-        flip_before(&s, file, 1000, back);
-        reopen(&s);
-        scrub_all(&s);
-        assert_int_equal(world_salvage(s.engine, &lost), 0);
-        harmless += !lost.count;
-        check_ranges(&s, &lost);
-        write_batch(&s);
-        assert_int_equal(s.engine->ops->repair(s.engine, &(struct engine_source){no_rows}), 0);
-        reopen(&s);
-        assert_in_range(check_keys(&s, &lost), 0, KEYS / 3 + 2);
-        range_set_deinit(&lost);
-        store_deinit(&s);
+        for (int reopens = 0; reopens < 2; reopens++) {
+            struct store s;
+            store_init(&s, 1);
+            size_t file = back % 2 ? 3 : 6;
+            while (s.batch < file) write_batch(&s);
+            write_middle(&s);
+            flip_before(&s, file, 1000, back);
+            if (reopens) reopen(&s);
+            harmless += !repair_middle(&s) && reopens;
+        }
     }
     assert_in_range(harmless, 4, 10); /* A bad filter costs no key. */
+}
+
+/* No checksum covers those 8 bytes. With the last of them changed, no reader accepts the file. */
+TEST(a_file_with_a_bad_sequence_number_is_repaired, CI)
+{
+    for (off_t i = 0; i < 16; i++) {
+        struct store s;
+        store_init(&s, 1);
+        size_t file = i % 4 < 2 ? 3 : 6;
+        while (s.batch < file) write_batch(&s);
+        write_middle(&s);
+        flip_before(&s, file, 1000, sequence_number_place(&s, file) - i / 2);
+        if (i % 2) reopen(&s);
+        uint32_t lost = repair_middle(&s);
+        if (i / 2 < 7) assert_int_equal(lost, 0);
+    }
 }
 
 TEST(a_file_that_cannot_be_opened_fails_its_reads_and_is_kept_until_the_disk_recovers)
