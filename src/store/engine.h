@@ -95,6 +95,10 @@ struct engine_ops {
     /* Like `get` without blocking, but also reads the files' pages that the kernel has cached. That
      * takes some microseconds. Event loop only. NULL in an engine that has no files. */
     enum engine_result (*get_paged)(struct engine *e, struct bytes key, struct buf *value);
+    /* Only a few threads read large rows at once. While this is on, the calling thread's latest
+     * row still counts for that limit after the read. The thread turns it off once it has freed the
+     * row or accounted for it, and waits for no other thread meanwhile. May be NULL. */
+    void (*count_rows)(struct engine *e, bool on);
     /* Reads one key from a snapshot of the storage engine, waiting for the disk if necessary.
      * Unlike a bulk scan, it fills the block cache. */
     enum engine_result (*get_at)(struct engine *e, const struct engine_snapshot *at,
@@ -247,6 +251,10 @@ static inline enum engine_result engine_get(struct engine *e, struct bytes key, 
                                             struct buf *value)
 {
     return e->ops->get(e, key, block, value);
+}
+static inline void engine_count_rows(struct engine *e, bool on)
+{
+    if (e->ops->count_rows) e->ops->count_rows(e, on);
 }
 static inline enum engine_result engine_iter_new(struct engine *e, struct bytes lo, struct bytes hi,
                                                  bool reverse, bool block, struct engine_iter **out)

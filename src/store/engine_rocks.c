@@ -559,25 +559,40 @@ static void rocks_iter_free(struct engine_iter *it)
 
 /* ---- reading divided rows ---- */
 
+/* Whether the calling thread is between two calls of count_rows, and its part of joining_bytes. */
+static _Thread_local struct {
+    bool counts_rows;
+    size_t bytes;
+} joiner;
+
+static void join_end(struct engine_rocks *r)
+{
+    if (!joiner.bytes) return;
+    pthread_mutex_lock(&r->lock);
+    r->joining_bytes -= joiner.bytes;
+    joiner.bytes = 0;
+    pthread_cond_broadcast(&r->has_joined);
+    pthread_mutex_unlock(&r->lock);
+}
+
 /* Bounds the memory of the read threads: they wait while the rows that are being joined exceed the
  * size of the block cache. The event loop never waits. */
 static void join_begin(const struct engine_iter *it, size_t bytes)
 {
     struct engine_rocks *r = it->engine;
     bool may_wait = it->block && !pthread_equal(pthread_self(), r->opener);
+    join_end(r);
     pthread_mutex_lock(&r->lock);
     while (may_wait && r->joining_bytes >= r->cache_max)
         pthread_cond_wait(&r->has_joined, &r->lock);
-    r->joining_bytes += bytes;
+    r->joining_bytes += joiner.bytes = bytes;
     pthread_mutex_unlock(&r->lock);
 }
 
-static void join_end(struct engine_rocks *r, size_t bytes)
+static void rocks_count_rows(struct engine *e, bool on)
 {
-    pthread_mutex_lock(&r->lock);
-    r->joining_bytes -= bytes;
-    pthread_cond_broadcast(&r->has_joined);
-    pthread_mutex_unlock(&r->lock);
+    joiner.counts_rows = on;
+    join_end(rocks_of(e));
 }
 
 /* Reads the pieces in the iterator's range into it->joined, which must then have `bytes`. Returns
@@ -591,7 +606,7 @@ static enum engine_result join_pieces(struct engine_iter *it, size_t bytes)
     (void)buf_reserve(&it->joined, bytes);
     do buf_append_bytes(&it->joined, piece);
     while (it->joined.size < bytes && (result = iter_step(it, &key, &piece)) == ENGINE_FOUND);
-    join_end(it->engine, bytes);
+    if (!joiner.counts_rows) join_end(it->engine);
     if (result == ENGINE_MISS || result == ENGINE_E_IO || it->joined.size == bytes) return result;
     rocks_note_error(it->engine, "iterate", "the pieces of a large row have the wrong size");
     return ENGINE_E_IO;
@@ -2400,6 +2415,7 @@ static struct engine_rocks *rocks_new(const struct engine_rocks_options *options
     static const struct engine_ops ops = {
         .get = rocks_get,
         .get_paged = rocks_get_paged,
+        .count_rows = rocks_count_rows,
         .get_at = rocks_get_at,
         .iter_new = rocks_iter_new,
         .scan_new = rocks_scan_new,

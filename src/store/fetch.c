@@ -153,6 +153,7 @@ static void job_run(void *ctx)
 {
     struct job *j = ctx;
     const struct fetch_batch *b = j->batch;
+    engine_count_rows(b->engine, true);
     for (struct row *r = j->row; r < j->row + j->count; r++) {
         if (!has_room_for_values(b)) r->reservation = 0;
         if (!r->reservation && r->hint) continue;
@@ -162,6 +163,7 @@ static void job_run(void *ctx)
         j->value_bytes += r->value.size;
         atomic_fetch_add(&b->state->value_bytes, r->value.size);
     }
+    engine_count_rows(b->engine, false);
 }
 
 static void job_done(void *ctx)

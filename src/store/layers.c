@@ -564,9 +564,8 @@ void layers_shadow_free(struct layers_shadow *h)
     mem_free(h);
 }
 
-static void fetch_run(void *ctx)
+static void fetch_read(struct layers_fetch *f)
 {
-    struct layers_fetch *f = ctx;
     struct bytes lo = buf_bytes(&f->lo), hi = buf_bytes(&f->hi), key, value;
     if (hi.size == 0) {
         f->result = engine_get(f->engine, lo, true, &f->value);
@@ -585,6 +584,14 @@ static void fetch_run(void *ctx)
         bytes += key.size + value.size;
     }
     engine_iter_free(f->engine, it);
+}
+
+static void fetch_run(void *ctx)
+{
+    struct layers_fetch *f = ctx;
+    engine_count_rows(f->engine, true);
+    fetch_read(f);
+    engine_count_rows(f->engine, false);
 }
 
 static void fetch_finish_if_complete(void *ctx)

@@ -8,7 +8,9 @@
 #include "store/engine_mem.h"
 
 #include <dirent.h>
+#include <errno.h>
 #include <fcntl.h>
+#include <pthread.h>
 
 #define LARGE_BYTES (2u << 20)
 #define TAG_BYTES   8
@@ -156,6 +158,32 @@ TEST(a_divided_row_misses_the_cache_until_it_is_loaded_and_counts_for_its_range)
         bytes_equal(buf_bytes(&got), value_bytes((struct value){2, LARGE_BYTES}, &expected)));
     assert_true(s.engine->ops->range_bytes(s.engine, BYTES("b"), BYTES("c")) >= LARGE_BYTES);
     assert_true(s.engine->ops->range_bytes(s.engine, BYTES("a"), BYTES("b")) < PIECES_ROW_BYTES);
+    store_deinit(&s);
+}
+
+static void *read_large_row(void *engine)
+{
+    SCOPED_BUF got = {0};
+    return engine_get(engine, BYTES("b"), true, &got) == ENGINE_FOUND ? engine : NULL;
+}
+
+TEST(a_large_row_keeps_other_threads_waiting_until_its_reader_has_accounted_for_it)
+{
+    struct store s;
+    pthread_t other;
+    void *found;
+    store_init(&s, (struct engine_rocks_options){.row_bytes_max = PIECES_ROW_BYTES});
+    put_small_and_large(s.engine, "a", "b");
+    s.options.cache_bytes = LARGE_BYTES / 2;
+    store_reopen(&s);
+    engine_count_rows(s.engine, true);
+    assert_non_null(read_large_row(s.engine));
+    assert_int_equal(pthread_create(&other, NULL, read_large_row, s.engine), 0);
+    usleep(100000);
+    assert_int_equal(pthread_tryjoin_np(other, &found), EBUSY);
+    engine_count_rows(s.engine, false);
+    assert_int_equal(pthread_join(other, &found), 0);
+    assert_non_null(found);
     store_deinit(&s);
 }
 
