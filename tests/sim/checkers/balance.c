@@ -181,11 +181,25 @@ static void check_change(struct sim *s, const struct node *map, const struct rin
     }
 }
 
+/* A node with a wrong time of day ignores a hold. Its plan may be committed after its time has been
+ * corrected, so the checker forgets that hold. */
+static void forget_ignored_holds(struct sim *s)
+{
+    for (const struct member *m = s->member; m < s->member + s->nodes; m++) {
+        if (m->state != MEMBER_UP) continue;
+        for (struct ring_group *g = s->holds.group; g < s->holds.group + s->groups; g++) {
+            if (!ring_leader_held_ms(g, m->node->wall_ms)) g->hold.leader_until_ms = 0;
+            if (!ring_replicas_held_ms(g, m->node->wall_ms)) g->hold.replicas_until_ms = 0;
+        }
+    }
+}
+
 void members_check_holds(struct sim *s)
 {
     struct hold_observation *seen = &s->holds;
     const struct node *map = members_newest_map(s);
     struct ring_row row;
+    forget_ignored_holds(s);
     /* The rules for zones and for hosts override a hold. */
     if (!map || map->ring.epoch <= seen->epoch || s->regions || sim_has(s, SIM_WITH_LANES)) return;
     for (uint32_t g = 0; g < s->groups; g++) {
