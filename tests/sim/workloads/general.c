@@ -4,6 +4,7 @@
 #include "redis/command/multi.h"
 #include "redis/command/scan_txn.h"
 #include "sim/extension.h"
+#include "sim/regions.h"
 #include "sim/standby.h"
 #include "sim/checkers/commit_log.h"
 #include "sim/checkers/serial_history.h"
@@ -579,7 +580,9 @@ struct general *general_new(struct sim *s)
     for (uint32_t i = 0; sim_omits_workloads(s) && i < w->pool.count; i++)
         w->pool.client[i].patient |= chance(w, 50);
     if (s->standby) w->pool.think_ns += 40 * MILLISECOND; /* as in registers_new */
-    if (s->fault_free) w->pool.timeout_ns = HEALTHY_WAIT_MAX;
+    /* One more attempt at a transaction over all keys takes about ten round trips. */
+    uint64_t distance_ns = s->regions ? 10 * s->regions->rtt_max_ns : 0;
+    if (s->fault_free) w->pool.timeout_ns = HEALTHY_WAIT_MAX + distance_ns;
     w->copies = general_copies_new(w->history);
     for (size_t i = 0; i < EXTENSION_COUNT(sim_extensions); i++) {
         const struct sim_extension *x = EXTENSION_AT(sim_extensions, i);
