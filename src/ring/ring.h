@@ -112,7 +112,8 @@ enum ring_group_state {
 #define RING_HOLD_MS (15 * 60 * 1000)
 
 /* A *hold* keeps the balancer from undoing an operator's move or transfer. It does not delay
- * repairs, drains or the rules for zones. The times are Unix ms; all zeros mean no hold. */
+ * repairs, drains or the rules for zones. It ends as a key expires, by the groups' time in Unix ms,
+ * so that one wrong clock cannot end it. All zeros mean no hold. */
 struct ring_hold {
     uint16_t moving_to;        /* the destination of an operator's move, until that has ended */
     int64_t replicas_until_ms; /* no replica of the group moves for balance */
@@ -408,7 +409,7 @@ bool ring_group_is_changing(const struct ring_group *g);
 bool ring_config_is_newer(const struct paxos_config *c, uint64_t position,
                           const struct ring_group *g);
 /* These functions return the milliseconds for which the group's replicas, or its preferred leader,
- * are still held at the Unix time `now_ms`, or 0. ring_group_is_held is true if either is. */
+ * are still held at the time for expiry `now_ms`, or 0. ring_group_is_held is true if either is. */
 int64_t ring_replicas_held_ms(const struct ring_group *g, int64_t now_ms);
 int64_t ring_leader_held_ms(const struct ring_group *g, int64_t now_ms);
 bool ring_group_is_held(const struct ring_group *g, int64_t now_ms);

@@ -368,6 +368,37 @@ TEST(transfers_by_an_operator_outlast_restarts_and_are_balanced_when_their_holds
     stop(&t);
 }
 
+/* No node has a good clock to compare with, as a new leader of group 0 may not for a moment. */
+static void restart_with_clocks_moved(struct fixture *t, int64_t ms)
+{
+    for (uint32_t node = 0; node < t->c.nodes; node++) cluster_kill(&t->c, node);
+    for (uint32_t node = 0; node < t->c.nodes; node++) {
+        world_wall_jump(t->c.w, node, ms);
+        cluster_start(&t->c, node);
+    }
+    cluster_run(&t->c, 130000);
+    t->k = client_open(&t->c, 0);
+}
+
+TEST(a_hold_lasts_if_the_time_of_day_was_behind_at_its_start_or_is_behind_later, CI)
+{
+    for (int starts_behind = 0; starts_behind < 2; starts_behind++) {
+        struct fixture t;
+        int64_t error_ms = 8 * RING_HOLD_MS;
+        start(&t, 3, 3, 3);
+        command(&t, "SYNOD SET dead-node-timeout-ms 60000");
+        allow_moves(&t, 0);
+        if (starts_behind) restart_with_clocks_moved(&t, -error_ms);
+        for (uint32_t g = 0; g < 3; g++) COMMAND(&t, "SYNOD GROUP TRANSFER %u 2", g);
+        restart_with_clocks_moved(&t, starts_behind ? error_ms : -error_ms);
+        cluster_run(&t.c, 60000);
+        assert_int_equal(led_by(&t, 1), 3);
+        cluster_run(&t.c, RING_HOLD_MS);
+        assert_int_equal(led_by(&t, 1), 1);
+        stop(&t);
+    }
+}
+
 TEST(both_halves_of_a_split_keep_the_hold)
 {
     struct fixture t;

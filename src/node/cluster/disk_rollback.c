@@ -108,7 +108,7 @@ void identity_save_data_ahead(struct node *n)
     if (n->clock.set_at_ms == CLOCK_NOT_SET_YET || !n->commit_clock.expiry_ms ||
         node_doubts_clock(n))
         return;
-    int64_t ahead_ms = commit_clock_expiry_ms(&n->commit_clock, n->wall_ms, n->now) - n->wall_ms;
+    int64_t ahead_ms = node_expiry_ms(n) - n->wall_ms;
     if (ahead_ms <= VIEW_TIME_AHEAD_MS_MAX) ahead_ms = 0;
     int64_t excess_ms = n->identity.data_ahead_ms - ahead_ms;
     if (excess_ms >= -CLOCK_STEP_MS && excess_ms <= (ahead_ms ? AHEAD_EXCESS_MS_MAX : 0)) return;

@@ -521,7 +521,7 @@ static struct layout_group describe_group(struct group *g)
                                .moving = r->target_count > 0,
                                .resizing = r->split_id || r->merge_id || r->merging,
                                .healthy = true,
-                               .held = ring_group_is_held(r, g->node->wall_ms)};
+                               .held = ring_group_is_held(r, node_expiry_ms(g->node))};
     uint8_t best_zone = 0;
     for (int i = 0; i < r->config.count; i++) {
         const struct paxos_member *m = &r->config.member[i];

@@ -333,8 +333,8 @@ static void plan_group(struct plan *p, struct node *n, const struct ring_group *
                                   .load = report.lasting_load + GROUP_LOAD_MIN,
                                   .leader = report.leader,
                                   .disk_bytes = report.size.disk_bytes};
-    g->replicas_held = ring_replicas_held_ms(r, n->wall_ms) > 0;
-    g->held_leader = ring_leader_held_ms(r, n->wall_ms) ? r->leader : 0;
+    g->replicas_held = ring_replicas_held_ms(r, node_expiry_ms(n)) > 0;
+    g->held_leader = ring_leader_held_ms(r, node_expiry_ms(n)) ? r->leader : 0;
     p->lacks_sizes |= awaits_size(n, r, &report);
     if (!has_voter_on(r, g->leader)) g->leader = 0;
     if (is_occupied(n, r)) plan_running(p, r, g);

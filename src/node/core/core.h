@@ -290,6 +290,12 @@ static inline int64_t node_trusted_ms(const struct node *n)
 {
     return node_doubts_clock(n) ? 0 : n->wall_ms;
 }
+/* Returns the node's time for expiry, in Unix ms. Unlike wall_ms, it is never behind the entries
+ * that the node has applied. */
+static inline int64_t node_expiry_ms(const struct node *n)
+{
+    return commit_clock_expiry_ms(&n->commit_clock, n->wall_ms, n->now);
+}
 /* Prepares a command's execution context (its view): fills in the cluster settings and the ACL user
  * whose id is `user_id`. The view keeps its time of day if it has one, because that time must
  * match its now_ms, which stands still in an interactive transaction. */

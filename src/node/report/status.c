@@ -208,8 +208,8 @@ static json_t *transactions_json(struct group *g)
 
 static void put_hold(const struct group *g, json_t *j)
 {
-    int64_t replicas_ms = ring_replicas_held_ms(&g->row, g->node->wall_ms);
-    int64_t leader_ms = ring_leader_held_ms(&g->row, g->node->wall_ms);
+    int64_t replicas_ms = ring_replicas_held_ms(&g->row, node_expiry_ms(g->node));
+    int64_t leader_ms = ring_leader_held_ms(&g->row, node_expiry_ms(g->node));
     if (replicas_ms) json_object_set_new(j, "replicas_held_ms", json_integer(replicas_ms));
     if (!leader_ms) return;
     json_object_set_new(j, "held_leader", json_integer(g->row.leader));

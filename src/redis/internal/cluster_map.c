@@ -287,7 +287,7 @@ static void map_report(struct view *v, const struct cmd_args *a, struct reply *o
         if (!merge_keep_colocated(&c, &g)) return;
     }
     bool reached = g.target_count && ring_group_target_reached(&g, &g.config);
-    if (reached && g.hold.moving_to) g.hold.replicas_until_ms = v->wall_ms + RING_HOLD_MS;
+    if (reached && g.hold.moving_to) g.hold.replicas_until_ms = v->now_ms + RING_HOLD_MS;
     if (reached) g.target_count = 0, g.hold.moving_to = 0;
     if (newer || reached) {
         map_put_group(&c, &g);
@@ -411,7 +411,7 @@ static void map_leader(struct view *v, const struct cmd_args *a, struct reply *o
     if (by_operator) map_put_node(&c, &target);
     if (g.leader != node || by_operator) {
         g.leader = (uint16_t)node;
-        g.hold.leader_until_ms = by_operator && supports_holds(&c) ? v->wall_ms + RING_HOLD_MS : 0;
+        g.hold.leader_until_ms = by_operator && supports_holds(&c) ? v->now_ms + RING_HOLD_MS : 0;
         map_put_group(&c, &g);
         map_change_end(&c);
     }

@@ -203,7 +203,7 @@ bool map_check_hold_is_known(struct map_change *c, const struct ring_group *g,
     int64_t epoch;
     if (i >= a->count) return true;
     if (!arg_i64(c, a, i, &epoch)) return false;
-    if (g->epoch <= (uint64_t)epoch || !ring_group_is_held(g, c->v->wall_ms)) return true;
+    if (g->epoch <= (uint64_t)epoch || !ring_group_is_held(g, c->v->now_ms)) return true;
     reply_failf(c->out, FAILURE_UNSAFE_CHANGE,
                 "group %u is held, and has changed since the plan was made; plan again", g->id);
     return false;

@@ -98,8 +98,8 @@ static bool is_held_on(const struct sim *s, const struct node *map, uint32_t g, 
 {
     struct ring_row row;
     if (!node_ring_row(map, RING_ROW_GROUP, s->group_id[g], &row)) return false;
-    return ring_replicas_held_ms(&row.group, map->wall_ms) ||
-           (ring_leader_held_ms(&row.group, map->wall_ms) &&
+    return ring_replicas_held_ms(&row.group, node_expiry_ms(map)) ||
+           (ring_leader_held_ms(&row.group, node_expiry_ms(map)) &&
             row.group.leader == s->member[host].id);
 }
 
@@ -139,8 +139,8 @@ static bool must_stay(const struct sim *s, const struct node *map, const struct 
         return false;
     for (const struct member *m = s->member; m < s->member + s->nodes; m++) {
         if (m->state != MEMBER_UP) continue;
-        bool leads = g->leader == id && ring_leader_held_ms(g, m->node->wall_ms);
-        bool held = leads || (!as_leader && ring_replicas_held_ms(g, m->node->wall_ms));
+        bool leads = g->leader == id && ring_leader_held_ms(g, node_expiry_ms(m->node));
+        bool held = leads || (!as_leader && ring_replicas_held_ms(g, node_expiry_ms(m->node)));
         if (!held || node_disk_is_full(m->node, id)) return false;
     }
     return true;
@@ -160,7 +160,7 @@ static void check_change(struct sim *s, const struct node *map, const struct rin
                          const struct ring_group *after)
 {
     if (before->state != RING_GROUP_SERVING || before->id != after->id ||
-        !ring_group_is_held(before, map->wall_ms))
+        !ring_group_is_held(before, node_expiry_ms(map)))
         return;
     SIM_COUNT(s, held_group_changes);
     if (after->state != RING_GROUP_SERVING || after->merging || after->merge_id) return;
@@ -181,25 +181,11 @@ static void check_change(struct sim *s, const struct node *map, const struct rin
     }
 }
 
-/* A node with a wrong time of day ignores a hold. Its plan may be committed after its time has been
- * corrected, so the checker forgets that hold. */
-static void forget_ignored_holds(struct sim *s)
-{
-    for (const struct member *m = s->member; m < s->member + s->nodes; m++) {
-        if (m->state != MEMBER_UP) continue;
-        for (struct ring_group *g = s->holds.group; g < s->holds.group + s->groups; g++) {
-            if (!ring_leader_held_ms(g, m->node->wall_ms)) g->hold.leader_until_ms = 0;
-            if (!ring_replicas_held_ms(g, m->node->wall_ms)) g->hold.replicas_until_ms = 0;
-        }
-    }
-}
-
 void members_check_holds(struct sim *s)
 {
     struct hold_observation *seen = &s->holds;
     const struct node *map = members_newest_map(s);
     struct ring_row row;
-    forget_ignored_holds(s);
     /* The rules for zones and for hosts override a hold. */
     if (!map || map->ring.epoch <= seen->epoch || s->regions || sim_has(s, SIM_WITH_LANES)) return;
     for (uint32_t g = 0; g < s->groups; g++) {

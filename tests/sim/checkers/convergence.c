@@ -498,7 +498,7 @@ static bool merge_waits_for_hold(const struct convergence *t)
             row.group.state != RING_GROUP_SERVING)
             continue;
         groups++;
-        held += ring_group_is_held(&row.group, t->map->wall_ms);
+        held += ring_group_is_held(&row.group, node_expiry_ms(t->map));
     }
     return held && t->settings.layout.automatic && groups > t->settings.layout.goal;
 }

@@ -249,7 +249,8 @@ static void hand_over(struct backup_coordinator *c)
 {
     struct node *n = c->backup->node;
     struct group *g = n->group[0];
-    bool keeps_hold = g->row.leader != n->identity.node && ring_leader_held_ms(&g->row, n->wall_ms);
+    bool keeps_hold =
+        g->row.leader != n->identity.node && ring_leader_held_ms(&g->row, node_expiry_ms(n));
     const struct paxos_config *config = keeps_hold ? &g->config : &g->row.config;
     if (n->now < c->hand_over_at) return;
     for (int i = 0; i < config->count; i++) {

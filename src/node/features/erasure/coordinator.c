@@ -628,8 +628,7 @@ static void watch_skew(struct erasure *x)
 {
     struct node *n = x->node;
     SCOPED_BUF query = {0};
-    if (commit_clock_expiry_ms(&n->commit_clock, n->wall_ms, n->now) <=
-        n->wall_ms + CLOCK_SKEW_MS) {
+    if (node_expiry_ms(n) <= n->wall_ms + CLOCK_SKEW_MS) {
         x->ahead_since = x->skew_at = 0;
         return;
     }
