@@ -1608,6 +1608,14 @@ static void damage_set(struct engine_rocks *r, uint64_t number, bool is_damaged)
     if (is_damaged || was_damaged) damage_mark(r, number, is_damaged);
 }
 
+/* Counts a file as damaged until the scrub has verified it, unless the store no longer has it. */
+static void file_suspect(struct engine_rocks *r, uint64_t number)
+{
+    if (!file_is_live(r, number)) return damage_mark(r, number, false);
+    r->suspect = number;
+    damage_set(r, number, true);
+}
+
 /* Treats the files that an earlier process found damaged as if a read had just failed in them. */
 static void damage_recall(struct engine_rocks *r)
 {
@@ -1615,13 +1623,7 @@ static void damage_recall(struct engine_rocks *r)
     if (!dir) return;
     for (struct dirent *entry; (entry = readdir(dir));) {
         if (!starts_with(entry->d_name, DAMAGE_MARK)) continue;
-        uint64_t number = strtoull(entry->d_name + strlen(DAMAGE_MARK), NULL, 10);
-        if (file_is_live(r, number)) {
-            r->suspect = number;
-            damage_set(r, number, true);
-        } else {
-            damage_mark(r, number, false);
-        }
+        file_suspect(r, strtoull(entry->d_name + strlen(DAMAGE_MARK), NULL, 10));
     }
     (void)closedir(dir);
 }
@@ -1853,7 +1855,7 @@ static bool salvage_needs_reopen(struct engine_rocks *r)
         if (!has_stand_in && (rocks_salvage_can_open(s->scan, *file) ||
                               rocks_fs_sst_bytes(r->fs, *file) != file_describe(r, *file, NULL)))
             continue;
-        if (has_stand_in != rocks_fs_cannot_open(r->fs, *file, !has_stand_in)) return true;
+        if (has_stand_in != rocks_fs_cannot_open(r->fs, r->db, *file, !has_stand_in)) return true;
     }
     return false;
 }
@@ -2279,18 +2281,23 @@ static uint64_t dir_next_sst(DIR *dir)
     return 0;
 }
 
-/* Returns true if RocksDB cannot open some file. With `tolerates`, prepares for all of them. */
-static bool find_unopenable(struct engine_rocks *r, bool tolerates)
+/* Returns true if RocksDB cannot open some file. Calls `visit`, unless it is NULL, for each one. */
+static bool find_unopenable(struct engine_rocks *r, void (*visit)(struct engine_rocks *, uint64_t))
 {
     bool found = false;
     DIR *dir = opendir(r->path);
-    for (uint64_t file; (tolerates || !found) && (file = dir_next_sst(dir));) {
-        if (!rocks_fs_cannot_open(r->fs, file, true)) continue;
+    for (uint64_t file; (visit || !found) && (file = dir_next_sst(dir));) {
+        if (!rocks_fs_cannot_open(r->fs, r->db, file, true)) continue;
         found = true;
-        if (tolerates) rocks_fs_tolerate(r->fs, r->options, file), damage_mark(r, file, true);
+        if (visit) visit(r, file);
     }
     if (dir) (void)closedir(dir);
     return found;
+}
+
+static void file_tolerate(struct engine_rocks *r, uint64_t number)
+{
+    rocks_fs_tolerate(r->fs, r->options, number);
 }
 
 /* A file with a stand-in has no readable row, so its bypass need not wait for a salvage. */
@@ -2481,10 +2488,12 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
     bool has_key = check_key(r, error, error_size);
     bool is_open = has_key && rocks_open_db(r, error, error_size);
     /* The search opens every file, so it needs a sign of damage. */
-    if (has_key && (!is_open || r->errors || r->suspect) && find_unopenable(r, false)) {
+    if (has_key && (!is_open || r->errors || r->suspect) && find_unopenable(r, NULL)) {
         rocks_close(&r->engine);
-        (void)find_unopenable(r = rocks_new(options), true);
+        (void)find_unopenable(r = rocks_new(options), file_tolerate);
         is_open = rocks_open_db(r, error, error_size);
+        /* Only now is the manifest known, which tells a valid sequence number from a bad one. */
+        if (is_open) (void)find_unopenable(r, file_suspect);
     }
     if (is_open && reclaim_start(r, options->reclaim_pause_ms, error, error_size)) {
         error[0] = 0;

@@ -623,13 +623,29 @@ static rocksdb::Options reader_options(bool with_filter)
     return options;
 }
 
-/* No checksum covers the 8 bytes of a file's sequence number, and the store leaves them zero (see
- * NewRandomRWFile). A reader accepts other values, but a store cannot open such a file. */
-static rocksdb::Status check_sequence_number(const rocksdb::TableProperties &found)
+/* Returns the sequence number that the manifest has for an SST, or 0 if the store lacks the file.
+ */
+static uint64_t sequence_number_in(rocksdb_t *db, const std::string &file)
 {
-    auto number = found.user_collected_properties.find("rocksdb.external_sst_file.global_seqno");
-    if (number == found.user_collected_properties.end() || number->second == std::string(8, '\0'))
-        return rocksdb::Status::OK();
+    std::vector<rocksdb::LiveFileMetaData> live;
+    db->rep->GetLiveFilesMetaData(&live);
+    for (const rocksdb::LiveFileMetaData &f : live)
+        if (f.relative_filename == file.substr(file.rfind('/') + 1)) return f.largest_seqno;
+    return 0;
+}
+
+/* No checksum covers the 8 bytes of a file's sequence number. They are zero (see NewRandomRWFile),
+ * or, in a file from before 0.13, the number in the manifest of `db`, which may be NULL. A reader
+ * accepts other values, but a store cannot open such a file. */
+static rocksdb::Status check_sequence_number(rocksdb_t *db, const std::string &file,
+                                             const rocksdb::TableProperties &found)
+{
+    auto field = found.user_collected_properties.find("rocksdb.external_sst_file.global_seqno");
+    if (field == found.user_collected_properties.end()) return rocksdb::Status::OK();
+    uint64_t number = 0;
+    for (auto byte = field->second.rbegin(); byte != field->second.rend(); ++byte)
+        number = number << 8 | static_cast<uint8_t>(*byte);
+    if (!number || (db && number == sequence_number_in(db, file))) return rocksdb::Status::OK();
     return rocksdb::Status::Corruption("the file's sequence number has changed");
 }
 
@@ -648,7 +664,8 @@ enum rocks_verdict rocks_fs_verify(struct rocks_fs *fs, const struct rocks_check
         guard->unreadable = false;
         s = reader.Open(check->file);
         if (s.ok()) s = reader.VerifyChecksum();
-        if (s.ok() && check->db) s = check_sequence_number(*reader.GetTableProperties());
+        if (s.ok() && check->db)
+            s = check_sequence_number(check->db, check->file, *reader.GetTableProperties());
         if (s.ok() && check->db)
             s = check_identity(check->db, check->file, first_key, *reader.GetTableProperties());
         /* Otherwise retry without direct I/O, which some file systems lack. */
@@ -661,7 +678,8 @@ enum rocks_verdict rocks_fs_verify(struct rocks_fs *fs, const struct rocks_check
 }
 
 /* If the file opens, sets *number_offset to the place of its sequence number, or to 0 for none. */
-static bool cannot_open(struct rocks_fs *fs, uint64_t file, bool strictly, uint64_t *number_offset)
+static bool cannot_open(struct rocks_fs *fs, rocksdb_t *db, uint64_t file, bool strictly,
+                        uint64_t *number_offset)
 {
     auto guard = std::make_shared<Guard>(fs->path.c_str(), nullptr, nullptr, nullptr);
     std::unique_ptr<rocksdb::Env> env = fs->env_over(guard);
@@ -670,21 +688,22 @@ static bool cannot_open(struct rocks_fs *fs, uint64_t file, bool strictly, uint6
     rocksdb::SstFileReader reader(options);
     rocksdb::Status s = reader.Open(fs->sst_path(file));
     if (s.ok()) *number_offset = reader.GetTableProperties()->external_sst_file_global_seqno_offset;
-    if (s.ok() && strictly) s = check_sequence_number(*reader.GetTableProperties());
+    if (s.ok() && strictly)
+        s = check_sequence_number(db, fs->sst_path(file), *reader.GetTableProperties());
     return is_damage(s) && !guard->unreadable && file_bytes(fs->sst_path(file));
 }
 
-bool rocks_fs_cannot_open(struct rocks_fs *fs, uint64_t file, bool strictly)
+bool rocks_fs_cannot_open(struct rocks_fs *fs, rocksdb_t *db, uint64_t file, bool strictly)
 {
     uint64_t unused;
-    return cannot_open(fs, file, strictly, &unused);
+    return cannot_open(fs, db, file, strictly, &unused);
 }
 
 void rocks_fs_tolerate(struct rocks_fs *fs, rocksdb_options_t *options, uint64_t file)
 {
     auto *table = options->rep.table_factory->GetOptions<rocksdb::BlockBasedTableOptions>();
     uint64_t number_offset = 0;
-    if (!cannot_open(fs, file, false, &number_offset)) {
+    if (!cannot_open(fs, nullptr, file, false, &number_offset)) {
         if (number_offset) fs->stand_ins->mask(fs->sst_path(file), number_offset);
         return table->filter_policy.reset();
     }

@@ -118,8 +118,9 @@ enum rocks_verdict {
 enum rocks_verdict rocks_fs_verify(struct rocks_fs *fs, const struct rocks_check *check, char *why,
                                    size_t why_size);
 /* Returns true if the SST with this number exists, but is too damaged to be opened. With
- * `strictly`, a damaged filter or sequence number counts too, although the rows are readable. */
-bool rocks_fs_cannot_open(struct rocks_fs *fs, uint64_t file, bool strictly);
+ * `strictly`, a damaged filter or sequence number counts too, although the rows are readable. `db`
+ * is the open store. With NULL instead, every sequence number but 0 counts as damaged. */
+bool rocks_fs_cannot_open(struct rocks_fs *fs, rocksdb_t *db, uint64_t file, bool strictly);
 /* Lets the closed store open with `options` despite such a file. If its rows are readable, the
  * store then uses no filters, and takes the file's sequence number from the manifest. Otherwise the
  * file gets a stand-in (rocks_stand_in.hh). */

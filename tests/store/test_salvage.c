@@ -435,6 +435,30 @@ TEST(a_file_with_a_bad_sequence_number_is_repaired, CI)
     }
 }
 
+/* Before 0.13, RocksDB wrote the manifest's number into each file. File number 1 has the number 1.
+ */
+TEST(a_file_that_states_its_right_sequence_number_is_intact, CI)
+{
+    for (int another_is_bad = 0; another_is_bad < 2; another_is_bad++) {
+        struct store s;
+        char marks[100];
+        glob_t found = {0};
+        store_init(&s, 1);
+        write_middle(&s);
+        flip_before(&s, 1, 1000, sequence_number_place(&s, 1));
+        if (another_is_bad) flip_before(&s, 3, 1000, sequence_number_place(&s, 3));
+        reopen(&s);
+        (void)snprintf(marks, sizeof marks, "%s/damaged-*", s.dir);
+        for (int scrubbed = 0; scrubbed < 2; scrubbed++, scrub_all(&s)) {
+            (void)glob(marks, 0, NULL, &found);
+            assert_int_equal(found.gl_pathc, another_is_bad);
+            globfree(&found);
+        }
+        assert_int_equal(check_keys(&s, &(struct range_set){0}), 0);
+        store_deinit(&s);
+    }
+}
+
 TEST(a_file_that_cannot_be_opened_fails_its_reads_and_is_kept_until_the_disk_recovers)
 {
     struct store s;
