@@ -183,8 +183,10 @@ static bool exit_message_has(const struct member *m, const char *text)
 static bool exit_is_expected(struct member *m)
 {
     struct sim *s = m->s;
-    if (exit_message_has(m, "was removed from the cluster") && m->id &&
-        (s->id[m->id].removal_requested || m->may_be_removed)) {
+    /* A node can be removed with its machine before it has learned its id. */
+    bool is_removed = m->id ? exit_message_has(m, "was removed from the cluster")
+                            : exit_message_has(m, "was removed from this cluster");
+    if (is_removed && (m->may_be_removed || (m->id && s->id[m->id].removal_requested))) {
         SIM_COUNT(s, removed);
         m->state = MEMBER_IDLE;
         return true;
