@@ -14,9 +14,8 @@
 #define HINTS_DIVISOR    32
 #define VALUES_DIVISOR   4
 /* About 3,000 keys. This bounds the time for which hints can delay other reads. */
-#define HINTS_BYTES_MAX   (512u << 10)
-#define VALUES_BYTES_MAX  (64u << 20)
-#define LARGE_VALUE_BYTES (256u << 10)
+#define HINTS_BYTES_MAX  (512u << 10)
+#define VALUES_BYTES_MAX (64u << 20)
 
 struct row {
     struct buf key, value;
@@ -66,7 +65,7 @@ void fetch_note_cache_limit(struct fetch_state *s, size_t cache_bytes)
 /* The first value is always kept, so that reads make progress. */
 bool fetch_hold_value(struct fetch_state *s, struct buf *value)
 {
-    if (value->size <= LARGE_VALUE_BYTES) return true;
+    if (value->size <= FETCH_LARGE_BYTES) return true;
     if (atomic_fetch_add(&s->large_bytes, value->size) <= atomic_load(&s->large_bytes_max))
         return true;
     fetch_release_value(s, value);
@@ -75,7 +74,7 @@ bool fetch_hold_value(struct fetch_state *s, struct buf *value)
 
 void fetch_release_value(struct fetch_state *s, struct buf *value)
 {
-    if (value->size > LARGE_VALUE_BYTES) atomic_fetch_sub(&s->large_bytes, value->size);
+    if (value->size > FETCH_LARGE_BYTES) atomic_fetch_sub(&s->large_bytes, value->size);
     buf_deinit(value);
 }
 

@@ -15,6 +15,8 @@
 
 #include <stdatomic.h>
 
+#define FETCH_LARGE_BYTES (256u << 10) /* A value above this size is large. */
+
 #define FETCH_PAGED_READS_MAX 64
 
 /* The disk reads of a node. The value cache contains this state, because all groups share both. */

@@ -606,6 +606,7 @@ static void fetch_finish_if_complete(void *ctx)
 static void fetch_done(void *ctx)
 {
     struct layers_fetch *f = ctx;
+    f->offered_large = f->reservation && f->value.size > FETCH_LARGE_BYTES;
     if (f->reservation && f->result != ENGINE_E_IO)
         cache_fill_reserved(f->cache, f->reservation, buf_bytes(&f->lo), buf_bytes(&f->value),
                             f->result == ENGINE_ABSENT);

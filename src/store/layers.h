@@ -133,6 +133,7 @@ struct layers_fetch {
     /* The outcome of the background disk read: ENGINE_FOUND or ENGINE_ABSENT on success, otherwise
      * ENGINE_E_IO. */
     enum engine_result result;
+    bool offered_large; /* The single key has a large value, which the cache may have refused. */
     /* The remaining fields are private to layers.c. */
     struct io_work work;
     struct engine *engine;

@@ -9,6 +9,7 @@
 #define NIL     "$-1\r\n"
 #define KEYS    400u /* k0, k1, ... in the databases 0 and 1 */
 #define READ_MS 150u /* After 250 ms, a transaction would restart. */
+#define LARGE   (600 << 10)
 
 struct rig {
     struct cluster c;
@@ -42,6 +43,17 @@ static enum engine_result slow_get(struct engine *e, struct bytes row, bool bloc
     for (uint32_t host = 0; host < r->c.nodes; host++)
         if (r->c.member[host].engine == e) world_delay_work(r->c.w, host, READ_MS * MILLISECOND);
     return i == r->unreadable ? ENGINE_E_IO : r->real->get(e, row, block, out);
+}
+
+/* Keeps no row in a block cache, and counts the reads of large ones. */
+static enum engine_result uncached_get(struct engine *e, struct bytes row, bool block,
+                                       struct buf *out)
+{
+    enum engine_result result = current->real->get(e, row, true, out);
+    if (out->size < LARGE) return result;
+    if (!block) return buf_clear(out), ENGINE_MISS;
+    current->total++;
+    return result;
 }
 
 static uint64_t all_misses(const struct rig *r)
@@ -130,6 +142,28 @@ TEST(a_pipeline_waits_for_one_read)
     expect_many(k, V0, 64);
     assert_in_range(world_now(r.c.w) - began, READ_MS * MILLISECOND, 2 * READ_MS * MILLISECOND);
     expect_parallel(&r, 32, 1);
+    cluster_deinit(&r.c);
+}
+
+TEST(a_row_that_is_too_large_for_the_cache_is_not_loaded_again_and_again, CI)
+{
+    const char *lines[] = {"HGET h f", "HSETNX h f 1",
+                           "EVAL return(#redis.call(ARGV[1],KEYS[1],ARGV[2])) 1 h HGET f"};
+    struct rig r;
+    SCOPED_BUF line = {0};
+    rig_init(&r, 1, 1);
+    struct client *k = client_open(&r.c, 0);
+    buf_printf(&line, "*4\r\n$4\r\nHSET\r\n$1\r\nh\r\n$1\r\nf\r\n$%d\r\n%*s\r\n", LARGE, LARGE, "");
+    client_send(k, buf_bytes(&line));
+    client_expect(k, ":1\r\n");
+    r.ops.get = uncached_get;
+    value_cache_set_limit(r.c.member[0].node->cache, 256u << 10);
+    for (size_t i = 0; i < sizeof lines / sizeof *lines; i++) {
+        make_cold(&r);
+        client_sendf(k, "%s", lines[i]);
+        assert_int_not_equal(client_reply(k, &line).data[0], '-');
+        assert_in_range(r.total, 1, 4);
+    }
     cluster_deinit(&r.c);
 }
 

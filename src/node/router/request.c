@@ -702,6 +702,15 @@ static uint32_t read_misses_max(const struct request *r)
     return searches ? SEARCH_MISSES_MAX : MISSES_MAX;
 }
 
+/* Further loads of a large row that the cache does not keep would be in vain, and on a slow device
+ * they would outlast the deadline. */
+static void count_miss(struct request *r)
+{
+    bool is_refused = r->misses && r->fetch.offered_large &&
+                      bytes_equal(buf_bytes(&r->node->view.miss.lo), buf_bytes(&r->fetch.lo));
+    r->misses = is_refused && r->misses < MISSES_MAX ? MISSES_MAX : r->misses + 1;
+}
+
 static enum attempt evaluate(struct request *r, struct group *g)
 {
     struct node *n = r->node;
@@ -711,7 +720,8 @@ static enum attempt evaluate(struct request *r, struct group *g)
         lock_order_leave(&r->lock.claim);
     switch (result) {
     case EVAL_CACHE_MISS:
-        if ((++r->misses >= read_misses_max(r) && is_offloaded_as_read(r)) || script_must_pause(r))
+        count_miss(r);
+        if ((r->misses >= read_misses_max(r) && is_offloaded_as_read(r)) || script_must_pause(r))
             return start_offload(r, g);
         request_fetch(r, g);
         return ATTEMPT_WAITING;
