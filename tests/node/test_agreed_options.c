@@ -173,6 +173,23 @@ TEST(a_protection_is_turned_on_node_by_node_and_is_required_after_the_last)
     cluster_deinit(&c);
 }
 
+TEST(a_node_joins_through_a_member_that_was_cut_off_while_the_record_changed, CI)
+{
+    struct cluster c;
+    start_with(&c, clear_options);
+    cluster_run(&c, 30000); /* The nodes no longer check their own options. */
+    cluster_isolate(&c, 2, true);
+    for (uint32_t i = 0; i < 2; i++) set_target(&c.member[i].config), restart(&c, i, NULL);
+    cluster_run(&c, 10000);
+    expect_reply(&c, 0, "CONFIG GET agreed-backup-target", "s3://a\r");
+    cluster_isolate(&c, 2, false);
+    cluster_run(&c, 5000);
+    cluster_prepare_join(&c, 3, 2, false);
+    set_target(&c.member[3].config);
+    restart(&c, 3, NULL);
+    cluster_deinit(&c);
+}
+
 TEST(an_announced_change_admits_both_values_until_all_nodes_have_the_new_one)
 {
     struct cluster c;

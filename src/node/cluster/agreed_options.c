@@ -193,15 +193,21 @@ static bool some_peer_has(const struct node *n, size_t i, struct bytes value)
     return false;
 }
 
+static bool contradicts_record(const struct node *n, size_t i, struct bytes value)
+{
+    struct bytes recorded = agreed_option_recorded(n, i);
+    bool is_enabled =
+        options[i].may_be_enabled && bytes_equal(recorded, bytes_str(options[i].initial));
+    return n->ring.cluster_version && !bytes_equal(value, recorded) && !is_enabled &&
+           !is_changing(n, i) && has_effect(n, i, n->identity.witness);
+}
+
 static bool complies(const struct node *n, struct bytes list, bool joins, struct buf *why)
 {
-    for (size_t i = 0; i < OPTIONS && n->ring.cluster_version; i++) {
+    for (size_t i = 0; i < OPTIONS; i++) {
         const struct agreed_option *o = &options[i];
         struct bytes value = value_in(list, i), recorded = agreed_option_recorded(n, i);
-        bool is_enabled = o->may_be_enabled && bytes_equal(recorded, bytes_str(o->initial));
-        if (bytes_equal(value, recorded) || is_enabled || is_changing(n, i) ||
-            !has_effect(n, i, n->identity.witness) || !(joins || some_peer_has(n, i, recorded)))
-            continue;
+        if (!contradicts_record(n, i, value) || !(joins || some_peer_has(n, i, recorded))) continue;
         buf_printf(why,
                    "%s is '%.*s' on this node, but '%.*s' in the cluster; correct %s, or run "
                    "`synod set agreed-change %s` to change it on all nodes",
@@ -268,9 +274,14 @@ bool agreed_options_list_changes(const struct node *n, struct buf *set, struct b
     return set->size || removed->size;
 }
 
+/* A node that was cut off while the record changed runs on with its old value. If a peer has the
+ * recorded one, this node is outdated rather than the record. */
 bool agreed_options_are_recorded(const struct node *n)
 {
     SCOPED_BUF unused = {0};
-    return n->ring.epoch && !agreed_options_list_changes(n, &unused, &unused) &&
-           complies(n, agreed_options_own(n), true, &unused);
+    for (size_t i = 0; i < OPTIONS; i++)
+        if (contradicts_record(n, i, value_in(agreed_options_own(n), i)) &&
+            !some_peer_has(n, i, agreed_option_recorded(n, i)))
+            return false;
+    return n->ring.epoch && !agreed_options_list_changes(n, &unused, &unused);
 }
