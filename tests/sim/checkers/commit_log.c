@@ -96,12 +96,15 @@ void commit_log_observe_clock(struct sim *s, uint32_t host)
     if (shift_ms > VIEW_TIME_AHEAD_MS_MAX && shift_ms > l->shift_ms) l->shift_ms = shift_ms;
     /* The clock may have been corrected after the timestamp was issued (seed 25060322). */
     int64_t before_ms = l->was_ahead_ms[host];
-    /* Before that, it has drifted for the whole of a pause (seed 25301025). */
-    int64_t boot_ahead_ms = (int64_t)(n->now / MS) - commit_log_true_ms(s);
+    /* During a pause before that, it has drifted (seed 25301025), and its correction has shrunk
+     * (seed 1428). */
+    int64_t boot_ms = (int64_t)(n->now / MS);
     if (l->observed_start[host] == s->member[host].start_count &&
-        boot_ahead_ms > l->boot_ahead_ms[host] + 1)
-        before_ms += boot_ahead_ms - l->boot_ahead_ms[host];
-    l->boot_ahead_ms[host] = boot_ahead_ms;
+        !clock_is_in_doubt(&l->was_clock[host], boot_ms)) {
+        struct clock_reading own = clock_report(&l->was_clock[host], boot_ms);
+        before_ms = later(before_ms, own.local_ms - own.correction_ms - commit_log_true_ms(s));
+    }
+    l->was_clock[host] = n->clock;
     l->observed_start[host] = s->member[host].start_count;
     int64_t most_ms = before_ms > 0 ? later(ahead_ms, before_ms + 1) : ahead_ms;
     l->was_ahead_ms[host] = node_doubts_clock(n) ? 0 : ahead_ms;

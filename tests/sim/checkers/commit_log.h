@@ -15,6 +15,7 @@
 #ifndef SYNOD_SIM_CHECKERS_COMMIT_LOG_H
 #define SYNOD_SIM_CHECKERS_COMMIT_LOG_H
 
+#include "node/core/clock.h"
 #include "base/buf.h"
 #include "base/map.h"
 #include "sim/world/world.h"
@@ -56,8 +57,8 @@ struct commit_log {
     int64_t shift_ms;
     uint64_t clock_seen[WORLD_HOSTS_MAX];  /* each node's commit clock when it was last measured */
     int64_t was_ahead_ms[WORLD_HOSTS_MAX]; /* after its previous iteration; 0 if it was doubted */
-    /* Its monotonic time minus the true time then, and the number of its start. */
-    int64_t boot_ahead_ms[WORLD_HOSTS_MAX];
+    /* Its clock then, and the number of its start. */
+    struct clock was_clock[WORLD_HOSTS_MAX];
     uint32_t observed_start[WORLD_HOSTS_MAX];
 };
 
