@@ -679,6 +679,9 @@ static void phase_liveness(struct sim *s)
     sim_await(s, world_now(s->w), FEEDS_BOUND, feeds_done);
     job_workload_start_cleanup(s->jobs);
     sim_await(s, world_now(s->w), CLEANUP_BOUND, jobs_cleaned_up);
+    /* The pipeline of a closed connection still runs (G5), and may exceed a small log limit. */
+    if (s->backup && backup_workload_has_small_limit(s->backup))
+        sim_await(s, world_now(s->w), CLIENTS_BOUND, progress_closed_clients_are_done);
     backup_workload_require_progress(s->backup);
     sim_await(s, world_now(s->w), BACKUP_BOUND, backup_done);
     sim_await(s, world_now(s->w), ERASURE_BOUND, secrets_are_erased);
