@@ -10,8 +10,10 @@ LARGE_GB     ?= 5
 job-mutants: deps ## Check that the tests detect each planted bug
 	tools/mutants run --no-search
 
+# The cluster of 80 nodes runs alone, because it needs both cores and starves the other scenarios.
 job-heavy: all ## Run the largest explorations, 2,000 fixed seeds, and all scenarios on both I/O backends
-	tools/run-tests $(BUILD) --level verify --only background,real --both-backends --reuse $(BUILD)/passed-heavy
+	tools/run-tests $(BUILD) --level verify --only wide --reuse $(BUILD)/passed-heavy
+	tools/run-tests $(BUILD) --level verify --only background,real --omit '^real/wide' --both-backends --reuse $(BUILD)/passed-heavy
 
 job-sanitizers: ## Run all unit tests, and more seeds and scenarios, under ASan and UBSan
 	@$(MAKE) --no-print-directory VARIANT=debug $(BUILD_debug)/build.ninja

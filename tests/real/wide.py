@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""A cluster of 80 processes. They need about 3 GB of memory and disk, and the time limits allow for a machine
-on which they all share two busy cores.
+"""A cluster of 80 processes. They need about 3 GB of memory and disk, and two cores that run no other
+tests.
 """
 import json
 import random
