@@ -34,6 +34,7 @@ FREE_SPACE_FACTOR = 10  # four nodes, the backup, an export, and room for compac
 MEMORY_RATIO_MAX = 1.2  # peak memory, relative to the budget
 LOOP_STEP_MS_MAX = 50  # CPU time
 CATCH_UP_RATIO_MAX = 1.5  # bytes sent to a node that was away, relative to the log that it missed
+LOG_RATIO_MAX = 2.5  # the log of cross-group writes, relative to their values
 GIVING_DISK_RATIO_MAX = 1.3  # peak disk of a node that gives replicas away, relative to before
 ERASE_RATIO_MAX = 3  # bytes written, with those of a full backup, relative to the nodes' files
 IDLE_READ_MB_MAX = 100  # in 3 s; scrubbing and the backup's check read less
@@ -243,12 +244,13 @@ class Suite:
     def await_quiet(self):
         """Waits until compactions and deletions have stopped writing."""
         def written():
-            return sum(counters_of(n.process.pid)[0][2] for n in self.running())
+            """Leaves out the checking client, whose small entries take a block for each write of the WAL."""
+            return sum(counters_of(n.process.pid)[0][2] - 4096 * int(info(n)["wal_writes"]) for n in self.running())
 
         def is_quiet():
             before = written()
             time.sleep(15)  # a node compacts small amounts of garbage only after ten quiet seconds
-            return written() - before < 100 * MB  # the checking client writes less than half of that
+            return written() - before < 50 * MB
         until(PATIENCE_S, "the nodes stop writing", is_quiet)
 
     def groups(self):
@@ -319,17 +321,21 @@ def pause(s):
 
 
 def be_absent(s):
-    """A killed node misses writes of a quarter of the data, or of 2 % at a scale, to few keys."""
+    """A killed node misses writes of a quarter of the data, or of 2 % at a scale, to few keys. Their
+    log is twice as large, because each pipeline is a cross-group transaction.
+    """
     away, count = s.c.nodes[2], s.batches * (2 if s.scale else 24) // 100
     with s.step("absence"):
         s.note_loop_step(away)
         away.kill()
+        logged = int(info(s.c.nodes[0])["wal_bytes"])
         write_all(s.c.nodes[0], ([("SET", b"hot:%d" % i, noise(number + i, 10000)) for i in range(100)] for number in range(count)), s.errors)
-        before = sent_to_peers(s)
+        missed, before = int(info(s.c.nodes[0])["wal_bytes"]) - logged, sent_to_peers(s)
         s.c.wait_ready([away.start()], seconds=300)
         s.await_caught_up(away)
         sent = sent_to_peers(s, away) - before
-    s.limit("bytes sent to the node, relative to the log that it missed", sent / (count * MB), CATCH_UP_RATIO_MAX)
+    s.limit("bytes sent to the node, relative to the log that it missed", sent / missed, CATCH_UP_RATIO_MAX)
+    s.limit("size of that log, relative to the values", missed / (count * MB), LOG_RATIO_MAX)
 
 
 def sent_to_peers(s, without=None):
