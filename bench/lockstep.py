@@ -15,6 +15,7 @@ import signal
 import socket
 import statistics
 import subprocess
+import sys
 
 from compare import folder, run
 
@@ -24,6 +25,7 @@ Load = collections.namedtuple("Load", "words lines connections depth rounds")
 PEER_PORT_OFFSET = 10000
 BOOTSTRAP_NODES_MAX = 16
 ports = itertools.count(int(os.environ.get("PORT", 7600)))
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # unwinds, and so stops the servers
 
 
 def encode(*words):
