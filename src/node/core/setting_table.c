@@ -117,8 +117,8 @@ const struct setting setting_table[SETTING_COUNT] = {
     [SETTING_ORDERED_PIPELINES] =
         {"ordered-pipelines", SETTING_YES_NO, "yes",
          .help = "With yes, a connection's pipelined commands take effect in order even if they go "
-                 "to different groups. Such pipelines cost about twice as much. With no, the order "
-                 "holds only within each group."},
+                 "to different groups. Such pipelines cost two to three times as much. With no, "
+                 "the order holds only within each group."},
     [SETTING_READ_INDEX] =
         {"read-index", SETTING_YES_NO, "yes",
          .help =
