@@ -317,7 +317,8 @@ bool postings_check_candidates(struct postings *p)
         candidates += postings_document(p, i)->verdict == MATCH_UNKNOWN;
     for (size_t i = 0; i < leaf_count(p); i++) seeks += !leaf_at(p, i)->plan.complete;
     /* A view that tracks lifetimes must see each candidate's expiry time. */
-    if (candidates <= seeks || view_of(p)->lifetime.tracked) return true;
+    if (candidates <= seeks || (view_of(p)->lifetime.tracked && p->anchor->counts.expiring))
+        return true;
     uint64_t budget = (candidates - seeks) * POSTINGS_PER_RECORD;
     p->adds_documents = false;
     for (size_t i = 0; i < leaf_count(p) && budget; i++) {

@@ -567,6 +567,26 @@ uint32_t locks_wound(struct lock_table *l, const struct lock_request *request)
     return readers;
 }
 
+/* The owner's locks keep no data visible that has expired before `ms`, unless it has already seen
+ * that data alive. */
+static void advance_since(struct lock_owner *o, int64_t ms)
+{
+    if (ms > o->live_until_ms) ms = o->live_until_ms;
+    if (o->since_ms && ms > o->since_ms) o->since_ms = ms;
+}
+
+/* A further lock must not make data visible again that a reply has left out as expired (G9). The
+ * transaction cannot commit with such data, because its time follows that of its last lock. */
+static void grant_items(struct lock_table *l, struct lock_owner *o, struct bytes items)
+{
+    const struct lock_owner before = *o;
+    struct reader r = reader_of(items);
+    for (struct lock_item i; locks_next_item(&r, &i);) lock_grant(l, o, i);
+    if (o->locks != before.locks || o->prefixes.size != before.prefixes.size ||
+        group_locked_dbs(o) != group_locked_dbs(&before))
+        advance_since(o, l->left_out_ms);
+}
+
 enum locks_result locks_take(struct lock_table *l, struct txn_id id, uint64_t start,
                              struct bytes items, uint64_t now)
 {
@@ -577,7 +597,6 @@ enum locks_result locks_take_request(struct lock_table *l, struct lock_request r
                                      uint64_t now)
 {
     struct lock_owner *o = locks_find(l, request.id);
-    struct reader r = reader_of(request.items);
     uint64_t began;
 
     if (o) request.start = o->start;
@@ -593,7 +612,7 @@ enum locks_result locks_take_request(struct lock_table *l, struct lock_request r
     }
     o->at = now;
     o->has_passed |= request.passes;
-    for (struct lock_item i; locks_next_item(&r, &i);) lock_grant(l, o, i);
+    grant_items(l, o, request.items);
     return LOCKS_TAKEN;
 }
 
@@ -823,6 +842,27 @@ bool locks_read_by(const struct lock_table *l, uint8_t db, struct bytes key, int
         if ((group_locked_dbs(o) >> db & 1 || has_prefix(o, db, key)) && o->since_ms <= ms)
             return true;
     return false;
+}
+
+/* Returns true if `o` may have read a key that has one of the searcher's prefixes. */
+static bool reads_prefixes(const struct lock_owner *o, const struct lock_owner *searcher)
+{
+    const struct lock *k = o->locks;
+    while (k && !has_prefix(searcher, k->db, bytes_of(k->key, k->size))) k = k->next;
+    return k || o->searches || o->dbs.scanned & 1;
+}
+
+void locks_end_search(struct lock_table *l, struct lock_owner *o, int64_t ms, int64_t live_until_ms)
+{
+    if (live_until_ms < o->live_until_ms) o->live_until_ms = live_until_ms;
+    if (o->live_until_ms < l->left_out_ms) return locks_abort(l, o, LOCK_LOSS_SEARCH);
+    advance_since(o, ms);
+    for (struct lock_owner *other = l->first, *next; other; other = next) {
+        next = other->next;
+        bool is_open = other->state == LOCK_OPEN && !other->committing;
+        if (is_open && other->live_until_ms < l->left_out_ms && reads_prefixes(other, o))
+            locks_abort(l, other, LOCK_LOSS_SEARCH);
+    }
 }
 
 /* Compares hashes only: after a collision the waiter sleeps until the other key is released. */

@@ -94,7 +94,9 @@ struct lock_owner {
     /* Time at which the transaction began to commit, from when on readers wait for the keys that it
      * writes. It is 0 if the transaction was restored after a leader change. */
     uint64_t committing_at;
-    int64_t since_ms; /* The group's clock when the transaction first read here; 0 if unknown. */
+    /* The transaction may have seen data alive that expires at or after this time, on the group's
+     * clock; 0 if unknown. */
+    int64_t since_ms;
     /* The earliest expiry time of the live keys and hash fields that its LOCK requests have read;
      * INT64_MAX if there is none, and 0 if the transaction was restored after a leader change. */
     int64_t live_until_ms;
@@ -156,6 +158,9 @@ struct lock_table {
     uint32_t mask;
     uint64_t newest; /* The latest start time of any request so far. The caller may raise it. */
     uint64_t tokens; /* The last token issued. */
+    /* A reply has left out stored data that expired just before this time, on the group's clock.
+     * The caller raises it. */
+    int64_t left_out_ms;
     struct lock_losses *losses; /* Recent calls of locks_abort; NULL before the first. */
     struct lock_snapshot {      /* The caller's notes on the previous database snapshot. */
         uint64_t newer_start;   /* Transactions with an earlier start time are older than it. */
@@ -281,6 +286,12 @@ bool locks_items_cover(struct bytes wide, struct bytes other);
 /* Call when the transaction begins to commit. Aborts the readers that have passed it, the searches
  * that have bypassed it, and the transactions that its own searches have bypassed. */
 void locks_abort_bypassing(struct lock_table *l, const struct lock_owner *o);
+/* Call when a search whose transaction keeps its locks has read the group at the time `ms`. The
+ * data that it has found live expires at `live_until_ms` or later. Aborts the open transactions
+ * that have seen data of its index alive which may have been left out as expired since then. If `o`
+ * is one of them, it is the only one to be aborted. */
+void locks_end_search(struct lock_table *l, struct lock_owner *o, int64_t ms,
+                      int64_t live_until_ms);
 /* Releases the transaction's prefix locks. It keeps its entry and its token. */
 void locks_release_prefixes(struct lock_table *l, struct lock_owner *o);
 /* Releases all locks of a transaction, removes it from the lock table and frees its entry `o`. */

@@ -108,3 +108,22 @@ TEST(begin_cannot_revive_a_key_that_a_transaction_has_left_out)
     client_check(k, "GET {b}k", NIL);
     cluster_deinit(&c);
 }
+
+/* The transaction locks {b}other at once, and {b}k only after its expiry. The leader's sweep is not
+ * due yet, because its timer follows the real time. */
+TEST(a_lock_that_follows_the_expiry_of_a_key_does_not_make_it_visible_again)
+{
+    struct cluster c;
+    (void)start(&c, 4, 1, false);
+    uint32_t leader = cluster_leader(&c, 0), distant = cluster_leader(&c, 3);
+    struct client *k = client_open(&c, leader), *owner = client_open(&c, distant);
+    client_check(k, "SET {b}k 1 PX 20000", OK);
+    client_check(owner, "BEGIN\r\nGET {b}other", OK NIL);
+    cluster_advance_group_time(&c, 0, 20001);
+    client_check(k, scans[1][0], scans[1][1]);
+    world_link(c.w, leader, distant)->latency_ns = 80 * 1000000;
+    client_sendf(owner, "GET {b}k");
+    cluster_run(&c, 20);
+    client_check(k, scans[1][0], scans[1][1]);
+    cluster_deinit(&c);
+}

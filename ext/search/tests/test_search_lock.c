@@ -447,6 +447,64 @@ TEST(a_key_stays_visible_to_searches_while_a_transaction_that_found_it_is_open)
     cluster_deinit(&c);
 }
 
+/* The key would otherwise be gone for everybody while the transaction that has seen it is open. */
+TEST(a_search_inside_multi_does_not_see_a_key_that_only_another_lock_keeps_visible)
+{
+    struct cluster c;
+    struct buf reply = {0};
+    cluster_init(&c, 3, GROUPS, 3);
+    struct client *first = create_index(&c), *second = client_open(&c, 1);
+    client_check(first, "PEXPIRE d:{a} 200", ":1\r\n");
+    client_check(second, "BEGIN\r\nHGET d:{a} t", OK "$1\r\nx\r\n");
+    cluster_run(&c, 300);
+    slow_cluster = &c, slow_ms = 2000;
+    client_sendf(first, "MULTI\r\n" COUNT "\r\nSET seen 1\r\nEXEC");
+    cluster_run(&c, 100);
+    slow_cluster = NULL;
+    client_sendf(second, "ROLLBACK");
+    (void)client_reply(second, &reply);
+    check_within(second, COUNT, "*1\r\n:1\r\n", 200);
+    check_within(second, "GET seen", "$-1\r\n", 200);
+    client_expect(first, OK QUEUED QUEUED "*2\r\n*1\r\n:1\r\n" OK);
+    buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
+TEST(begin_cannot_revive_a_key_that_a_search_inside_multi_has_left_out)
+{
+    for (int offloaded = 0; offloaded < 2; offloaded++) {
+        struct cluster c;
+        cluster_init(&c, 3, GROUPS, 3);
+        struct client *k = create_index(&c), *reviver = client_open(&c, 1);
+        client_check(k, "PEXPIRE d:{a} 200", ":1\r\n");
+        client_check(reviver, "BEGIN\r\nPERSIST d:{a}", OK ":1\r\n");
+        cluster_run(&c, 300);
+        slow_cluster = offloaded ? &c : NULL, slow_ms = 1;
+        client_check(k, "MULTI\r\n" COUNT "\r\nEXEC", OK QUEUED "*1\r\n*1\r\n:1\r\n");
+        slow_cluster = NULL;
+        client_check(reviver, "COMMIT", "-TXNABORT ");
+        client_check(k, COUNT, "*1\r\n:1\r\n");
+        cluster_deinit(&c);
+    }
+}
+
+/* `seen` is written after the other client has found the key expired. */
+TEST(a_long_search_inside_multi_runs_again_if_another_one_has_left_out_its_key)
+{
+    struct cluster c;
+    cluster_init(&c, 3, GROUPS, 3);
+    struct client *first = create_index(&c), *second = client_open(&c, 1);
+    client_check(first, "PEXPIRE d:{a} 200", ":1\r\n");
+    slow_cluster = &c, slow_ms = 2000;
+    client_sendf(first, "MULTI\r\n" COUNT "\r\nSET seen 1\r\nEXEC");
+    cluster_run(&c, 500);
+    slow_cluster = NULL;
+    check_within(second, "MULTI\r\n" COUNT "\r\nEXEC", OK QUEUED "*1\r\n*1\r\n:1\r\n", 200);
+    check_within(second, "GET seen", "$-1\r\n", 200);
+    client_expect(first, OK QUEUED QUEUED "*2\r\n*1\r\n:1\r\n" OK);
+    cluster_deinit(&c);
+}
+
 /* ---- expiry ---- */
 
 static const struct node *full_node; /* if set, the logs of this node's groups are full */

@@ -223,6 +223,8 @@ bool replica_log_time(struct group *g, const struct command *cmd, const struct c
                       const struct view *v, uint64_t *position)
 {
     int64_t time_ms = time_to_log_ms(cmd, a, v);
+    int64_t left_out_ms = v->lifetime.log_ms ? v->lifetime.log_ms : txn_log_time_ms(cmd, a);
+    if (left_out_ms > g->locks.left_out_ms) g->locks.left_out_ms = left_out_ms;
     if (time_ms <= g->shard->entry_ms) return true;
     if (!can_log_time(g, cmd, time_ms)) return false;
     /* The present time covers all keys that have expired so far, which saves further entries. */

@@ -503,6 +503,9 @@ bool txn_may_run(struct group *g, const struct command *cmd, const struct cmd_ar
  * command read, and returns the position that must be chosen before its reply is sent. */
 uint64_t txn_after_evaluate(struct group *g, const struct command *cmd, const struct cmd_args *a,
                             bool wrote, uint64_t read_position);
+/* The part of txn_after_evaluate that a SYNOD LOCK also needs if a pool thread has computed it on
+ * the view `v`. It may abort transactions, including that of the request. */
+void txn_after_lock(struct group *g, const struct cmd_args *a, const struct view *v);
 /* On a newly elected leader, restores from disk the key locks of two-phase commit transactions that
  * are prepared or decided but not yet finished. Returns false if the storage engine cannot be
  * read. */

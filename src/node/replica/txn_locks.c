@@ -338,6 +338,12 @@ static void count_load(struct group *g, const struct cmd_args *a)
     (void)lock_args_each_item(&lock, count_key, g);
 }
 
+void txn_after_lock(struct group *g, const struct cmd_args *a, const struct view *v)
+{
+    struct lock_args lock = lock_args_decode(a);
+    if (txn_end_search(&g->locks, &lock, v->lifetime.until_ms)) group_signal(g, WAIT_LOCK);
+}
+
 uint64_t txn_after_evaluate(struct group *g, const struct command *cmd, const struct cmd_args *a,
                             bool wrote, uint64_t read_position)
 {
@@ -346,6 +352,7 @@ uint64_t txn_after_evaluate(struct group *g, const struct command *cmd, const st
     replica_apply_uses(g->node, txn_uses(cmd, a));
     expose_writes(g, cmd, a, read_position);
     uint64_t position = txn_evaluated(&g->locks, cmd, a, wrote, read_position, g->node->now);
+    if (cmd->kind == CMD_IS_LOCK) txn_after_lock(g, a, &g->node->view);
     /* Pending writes may have no timestamp yet, and the restore point of a flush must cover them.
      */
     if (cmd->kind == CMD_IS_LOCK && lock_args_decode(a).page.cleared_dbs &&

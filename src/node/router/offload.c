@@ -418,6 +418,7 @@ static void finish(struct offload *a, struct group *g)
         a->reply = (struct buf){0};
         request_set_messages(r, buf_bytes(&a->view.messages));
         keep_search_pin(a, g);
+        if (r->command->kind == CMD_IS_LOCK) txn_after_lock(g, &r->args, &a->view);
     } else if (a->term == g->term && group_rejects_time(g)) {
         a->view.refused = VIEW_LOG_FULL;
         reply_failure(a);

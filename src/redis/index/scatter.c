@@ -68,7 +68,7 @@ bool scatter_is_expired(struct view *v, struct bytes key, int64_t expire_ms)
     struct assert_scope *scope = assert_suspend(); /* assertions in the lock table are fatal */
     bool may_return = v->leader.locks && locks_read_by(v->leader.locks, 0, key, expire_ms);
     assert_resume(scope);
-    v->lifetime.kept_expired |= !may_return;
+    if (!may_return) view_note_kept(v, expire_ms);
     return !may_return;
 }
 
@@ -87,7 +87,8 @@ static void put_catalog(struct view *v, struct buf *out)
     (void)remote_rows_encode(v, buf_bytes(&key), (struct bytes){0}, false, SIZE_MAX, out);
 }
 
-/* The transaction's own locks must not keep a key alive for it (scatter_is_expired). */
+/* The transaction's own locks must not keep a key alive for it (scatter_is_expired). If it keeps
+ * them, no other lock may do so either, because that lock may end before the transaction does. */
 static void answer_at(struct view *v, struct lock_owner *o, struct bytes page, struct buf *answer)
 {
     struct reader r = reader_of(keys_suffix(page, SCATTER_PAGE_HEAD));
@@ -96,8 +97,14 @@ static void answer_at(struct view *v, struct lock_owner *o, struct bytes page, s
         (void)reader_blob(&r);
     else
         v->now_ms = (int64_t)reader_u64(&r);
+    struct lock_table *locks = v->leader.locks;
+    if (scatter_page_mode(page) == SCATTER_KEEPS_LOCK) {
+        v->leader.locks = NULL;
+        v->lifetime.tracked = true; /* for locks_end_search */
+    }
     o->since_ms = INT64_MAX;
     compute_answer(v, page.data[4], reader_take(&r, reader_remaining(&r)), answer);
+    v->leader.locks = locks;
     o->since_ms = since_ms;
     v->now_ms = now_ms;
 }

@@ -836,6 +836,15 @@ struct lock_owner *txn_search_owner(const struct lock_table *l, const struct loc
     return lock->page.traits & PAGE_UNLOCKS ? open_owner(l, lock->id, lock->token) : NULL;
 }
 
+bool txn_end_search(struct lock_table *l, const struct lock_args *lock, int64_t live_until_ms)
+{
+    if ((lock->page.traits & (PAGE_NEEDS_LOCK | PAGE_UNLOCKS)) != PAGE_NEEDS_LOCK) return false;
+    struct lock_owner *o = open_owner(l, lock->id, lock->token);
+    uint32_t owners = l->owners;
+    if (o) locks_end_search(l, o, lock->page.time_ms, live_until_ms);
+    return l->owners < owners;
+}
+
 /* A scan has reported the data that expired before `time_ms` as gone. An interactive transaction
  * that has read such data could extend its life, because its own time stands still. */
 static void abort_revivers(struct lock_table *l, const struct lock_owner *scanner, int64_t time_ms)

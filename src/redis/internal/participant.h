@@ -211,6 +211,9 @@ uint64_t txn_evaluated(struct lock_table *l, const struct command *c, const stru
 /* If a SYNOD LOCK requests a page with PAGE_UNLOCKS, returns its
  * transaction. Returns NULL for any other LOCK, and if the transaction was aborted here. */
 struct lock_owner *txn_search_owner(const struct lock_table *l, const struct lock_args *lock);
+/* Call after a SYNOD LOCK has been answered. If it has searched and keeps its prefix lock, calls
+ * locks_end_search. Returns true if that has aborted a transaction. */
+bool txn_end_search(struct lock_table *l, const struct lock_args *lock, int64_t live_until_ms);
 /* Returns the writes that client-side caches and message order attribute to a command that has made
  * `effects`. They see the writes of a transaction when it prepares, and not when it commits. */
 struct bytes txn_announced_effects(const struct command *c, const struct cmd_args *a,

@@ -347,8 +347,10 @@ static void on_search_page(struct serial_history *h, const struct node_evaluatio
     if (!(lock_traits(e->command, e->args) & PAGE_NEEDS_LOCK) || !txn_get_id(e->args->v[2], &id))
         return;
     struct serial_txn *t = txn_get(h, id);
-    t->locked_since_ms = locked_since(e, t->locked_since_ms);
-    if (!t->unlocked && lock_traits(e->command, e->args) & PAGE_UNLOCKS) t->unlocked = ++h->clock;
+    bool unlocks = lock_traits(e->command, e->args) & PAGE_UNLOCKS;
+    /* No lock keeps expired data visible for a search that keeps its own locks. */
+    if (unlocks) t->locked_since_ms = locked_since(e, t->locked_since_ms);
+    if (unlocks && !t->unlocked) t->unlocked = ++h->clock;
     h->s->result->cover.search_offloaded += e->site == EVALUATION_OF_PINNED_STATE;
 }
 
