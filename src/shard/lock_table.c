@@ -859,9 +859,10 @@ void locks_end_search(struct lock_table *l, struct lock_owner *o, int64_t ms, in
     advance_since(o, ms);
     for (struct lock_owner *other = l->first, *next; other; other = next) {
         next = other->next;
-        bool is_open = other->state == LOCK_OPEN && !other->committing;
-        if (is_open && other->live_until_ms < l->left_out_ms && reads_prefixes(other, o))
-            locks_abort(l, other, LOCK_LOSS_SEARCH);
+        if (other->live_until_ms >= l->left_out_ms || !reads_prefixes(other, o)) continue;
+        /* Readers may still pass a committing transaction in its other groups. */
+        if (other->committing) return locks_abort(l, o, LOCK_LOSS_SEARCH);
+        locks_abort(l, other, LOCK_LOSS_SEARCH);
     }
 }
 

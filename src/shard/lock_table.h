@@ -288,8 +288,8 @@ bool locks_items_cover(struct bytes wide, struct bytes other);
 void locks_abort_bypassing(struct lock_table *l, const struct lock_owner *o);
 /* Call when a search whose transaction keeps its locks has read the group at the time `ms`. The
  * data that it has found live expires at `live_until_ms` or later. Aborts the open transactions
- * that have seen data of its index alive which may have been left out as expired since then. If `o`
- * is one of them, it is the only one to be aborted. */
+ * that have seen data of its index alive which may have been left out as expired since then. Aborts
+ * `o` instead if it is one of them, or if one of them is committing. */
 void locks_end_search(struct lock_table *l, struct lock_owner *o, int64_t ms,
                       int64_t live_until_ms);
 /* Releases the transaction's prefix locks. It keeps its entry and its token. */

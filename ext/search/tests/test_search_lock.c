@@ -505,6 +505,29 @@ TEST(a_long_search_inside_multi_runs_again_if_another_one_has_left_out_its_key)
     cluster_deinit(&c);
 }
 
+/* The writer's messages to the group of {c} take 80 ms. For that long it is committing in the group
+ * of {a}, where it cannot be aborted, while a read of {c}seen still passes it. */
+TEST(a_search_inside_multi_does_not_leave_out_a_key_before_a_commit_that_has_seen_it, CI)
+{
+    for (int expiry_ms = 100; expiry_ms < 400; expiry_ms += 20) {
+        struct cluster c;
+        struct buf reply = {0};
+        cluster_init(&c, GROUPS, GROUPS, 1);
+        struct client *k = create_index(&c), *writer = client_open(&c, cluster_leader(&c, 2));
+        client_sendf(k, "PEXPIRE d:{a} %d", expiry_ms);
+        client_expect(k, ":1\r\n");
+        world_link(c.w, cluster_leader(&c, 2), cluster_leader(&c, 1))->latency_ns = 80 * NS_MS;
+        client_sendf(writer, "MULTI\r\n" COUNT "\r\nMSET {a}seen 1 {c}seen 1\r\nEXEC");
+        cluster_run(&c, (uint64_t)expiry_ms + 5);
+        client_check(k, "MULTI\r\n" COUNT "\r\nEXEC", OK QUEUED "*1\r\n*1\r\n:1\r\n");
+        client_sendf(k, "EXISTS {c}seen");
+        if (bytes_equal(client_reply(k, &reply), BYTES(":0\r\n")))
+            client_expect(writer, OK QUEUED QUEUED "*2\r\n*1\r\n:1\r\n" OK);
+        buf_deinit(&reply);
+        cluster_deinit(&c);
+    }
+}
+
 /* ---- expiry ---- */
 
 static const struct node *full_node; /* if set, the logs of this node's groups are full */
