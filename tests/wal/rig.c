@@ -155,7 +155,7 @@ const char *rig_read(struct rig *g, uint32_t group, uint64_t position)
     wal_read(g->l, &one.read);
     assert_false(one.done);
     wal_start_reads(g->l); /* Starts no writes, so that queued records stay in memory. */
-    for (uint32_t i = 0; !one.done && g->f.op_count; i++) fake_run_one(&g->f, g->f.op_count - 1);
+    while (!one.done && g->f.op_count) fake_run_one(&g->f, g->f.op_count - 1);
     assert_true(one.done);
     return one.text;
 }

@@ -323,7 +323,7 @@ static void emit_transfer(struct notification *t)
     struct pair p = pair_of(t);
     struct bytes to = t->a->v[t->c->kind == CMD_IS_MOVE ? 1 : 2];
     uint8_t db = v->db;
-    char name[16];
+    char name[COMMAND_NAME_MAX + sizeof "_from"];
     if (!p.to) return emit_each(t);
     v->db = p.db;
     notify_publish(v, 'n', "new", to);

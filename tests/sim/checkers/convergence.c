@@ -379,7 +379,7 @@ static bool all_moves_wait(const struct convergence *t)
 static bool group_converged(struct convergence *t, uint32_t g)
 {
     struct ring_row row;
-    uint64_t position;
+    uint64_t position = 0;
     const struct paxos_config *c = members_newest_config(t->s, g, &position);
     if (!node_ring_row(t->map, RING_ROW_GROUP, t->s->group_id[g], &row)) return true;
     const struct ring_group *r = &row.group;

@@ -63,10 +63,12 @@ static void on_scanned(void *ctx, struct parsed_reply got)
 static void send_command(struct feed_outbox *o, uint16_t slot, struct router_command c,
                          const uint64_t *number, struct bytes last)
 {
-    char text[NUMBERS_MAX][REPLY_I64_MAX];
+    char text[NUMBERS_MAX * REPLY_I64_MAX], *at = text;
     struct bytes args[NUMBERS_MAX + 1];
-    for (uint32_t i = 0; i < c.count; i++)
-        args[i] = bytes_of(text[i], reply_format_i64(text[i], (int64_t)number[i]));
+    for (uint32_t i = 0; i < c.count; i++) {
+        args[i] = bytes_of(at, reply_format_i64(at, (int64_t)number[i]));
+        at += args[i].size;
+    }
     if (last.size) args[c.count++] = last;
     c.arg = args;
     c.ctx = o;

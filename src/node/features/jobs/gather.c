@@ -55,7 +55,7 @@ bool gather_next(struct reader *pairs, struct gather_pair *out)
 
 /* ---- cursors ---- */
 
-static const char hex_digits[16] = "0123456789abcdef";
+static const char hex_digits[] = "0123456789abcdef";
 
 static void cursor_put(const struct gather *g, struct buf *out)
 {
@@ -75,8 +75,8 @@ static void cursor_put(const struct gather *g, struct buf *out)
 static bool hex_decode(struct bytes text, struct buf *out)
 {
     for (size_t i = 0; i + 1 < text.size; i += 2) {
-        const char *high = memchr(hex_digits, text.data[i], sizeof hex_digits);
-        const char *low = memchr(hex_digits, text.data[i + 1], sizeof hex_digits);
+        const char *high = memchr(hex_digits, text.data[i], sizeof hex_digits - 1);
+        const char *low = memchr(hex_digits, text.data[i + 1], sizeof hex_digits - 1);
         if (!high || !low) return false;
         buf_u8(out, (uint8_t)((high - hex_digits) << 4 | (low - hex_digits)));
     }
