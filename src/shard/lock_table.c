@@ -658,6 +658,7 @@ struct lock_owner *locks_restore(struct lock_table *l, struct txn_id id, uint64_
 
 void locks_copy(struct lock_table *to, const struct lock_table *from)
 {
+    to->overruled_ms = from->overruled_ms;
     for (const struct lock_owner *o = from->first; o; o = o->next) {
         if (!o->locks && !locks_many(o)) continue;
         struct lock_owner *copy = owner_begin(to, o->id, o->start, LOCK_OPEN);
@@ -855,11 +856,14 @@ static bool reads_prefixes(const struct lock_owner *o, const struct lock_owner *
 void locks_end_search(struct lock_table *l, struct lock_owner *o, int64_t ms, int64_t live_until_ms)
 {
     if (live_until_ms < o->live_until_ms) o->live_until_ms = live_until_ms;
-    if (o->live_until_ms < l->left_out_ms) return locks_abort(l, o, LOCK_LOSS_SEARCH);
+    if (o->live_until_ms < l->overruled_ms) return locks_abort(l, o, LOCK_LOSS_SEARCH);
     advance_since(o, ms);
+    if (o->only_reads) return;
+    l->overruled_ms = l->left_out_ms;
     for (struct lock_owner *other = l->first, *next; other; other = next) {
         next = other->next;
-        if (other->live_until_ms >= l->left_out_ms || !reads_prefixes(other, o)) continue;
+        if (other == o || other->live_until_ms >= l->left_out_ms || !reads_prefixes(other, o))
+            continue;
         /* Readers may still pass a committing transaction in its other groups. */
         if (other->committing) return locks_abort(l, o, LOCK_LOSS_SEARCH);
         locks_abort(l, other, LOCK_LOSS_SEARCH);

@@ -110,6 +110,7 @@ struct lock_owner {
     /* Set by the caller for a transaction that may be idle or waiting. Prefix locks are then
      * granted despite its locks, until one side begins to commit (locks_abort_bypassing). */
     bool bypassed;
+    bool only_reads;     /* Set by the caller: the transaction expects to write nothing. */
     bool is_slow;        /* see locks_mark_slow */
     bool has_passed;     /* It has taken locks with lock_request.passes. */
     struct buf prefixes; /* The prefixes of all those locks, as blobs. */
@@ -161,6 +162,9 @@ struct lock_table {
     /* A reply has left out stored data that expired just before this time, on the group's clock.
      * The caller raises it. */
     int64_t left_out_ms;
+    /* Its value at the latest search of a transaction that may write. Only such a search leaves out
+     * data that another transaction's lock keeps visible. */
+    int64_t overruled_ms;
     struct lock_losses *losses; /* Recent calls of locks_abort; NULL before the first. */
     struct lock_snapshot {      /* The caller's notes on the previous database snapshot. */
         uint64_t newer_start;   /* Transactions with an earlier start time are older than it. */
@@ -287,9 +291,9 @@ bool locks_items_cover(struct bytes wide, struct bytes other);
  * that have bypassed it, and the transactions that its own searches have bypassed. */
 void locks_abort_bypassing(struct lock_table *l, const struct lock_owner *o);
 /* Call when a search whose transaction keeps its locks has read the group at the time `ms`. The
- * data that it has found live expires at `live_until_ms` or later. Aborts the open transactions
- * that have seen data of its index alive which may have been left out as expired since then. Aborts
- * `o` instead if it is one of them, or if one of them is committing. */
+ * data that it has found live expires at `live_until_ms` or later. Aborts `o` if it has seen data
+ * alive which may have been left out as expired since then. Unless it only reads, the same applies
+ * to the other readers of its index. If one of them is committing, `o` is aborted instead. */
 void locks_end_search(struct lock_table *l, struct lock_owner *o, int64_t ms,
                       int64_t live_until_ms);
 /* Releases the transaction's prefix locks. It keeps its entry and its token. */

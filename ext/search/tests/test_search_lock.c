@@ -470,6 +470,9 @@ TEST(a_search_inside_multi_does_not_see_a_key_that_only_another_lock_keeps_visib
     cluster_deinit(&c);
 }
 
+#define WRITING_COUNT      "MULTI\r\n" COUNT "\r\nSET {d}log 1\r\nEXEC"
+#define WRITING_COUNT_IS_1 OK QUEUED QUEUED "*2\r\n*1\r\n:1\r\n" OK
+
 TEST(begin_cannot_revive_a_key_that_a_search_inside_multi_has_left_out)
 {
     for (int offloaded = 0; offloaded < 2; offloaded++) {
@@ -480,7 +483,7 @@ TEST(begin_cannot_revive_a_key_that_a_search_inside_multi_has_left_out)
         client_check(reviver, "BEGIN\r\nPERSIST d:{a}", OK ":1\r\n");
         cluster_run(&c, 300);
         slow_cluster = offloaded ? &c : NULL, slow_ms = 1;
-        client_check(k, "MULTI\r\n" COUNT "\r\nEXEC", OK QUEUED "*1\r\n*1\r\n:1\r\n");
+        client_check(k, WRITING_COUNT, WRITING_COUNT_IS_1);
         slow_cluster = NULL;
         client_check(reviver, "COMMIT", "-TXNABORT ");
         client_check(k, COUNT, "*1\r\n:1\r\n");
@@ -499,7 +502,7 @@ TEST(a_long_search_inside_multi_runs_again_if_another_one_has_left_out_its_key)
     client_sendf(first, "MULTI\r\n" COUNT "\r\nSET seen 1\r\nEXEC");
     cluster_run(&c, 500);
     slow_cluster = NULL;
-    check_within(second, "MULTI\r\n" COUNT "\r\nEXEC", OK QUEUED "*1\r\n*1\r\n:1\r\n", 200);
+    check_within(second, WRITING_COUNT, WRITING_COUNT_IS_1, 200);
     check_within(second, "GET seen", "$-1\r\n", 200);
     client_expect(first, OK QUEUED QUEUED "*2\r\n*1\r\n:1\r\n" OK);
     cluster_deinit(&c);
@@ -519,11 +522,32 @@ TEST(a_search_inside_multi_does_not_leave_out_a_key_before_a_commit_that_has_see
         world_link(c.w, cluster_leader(&c, 2), cluster_leader(&c, 1))->latency_ns = 80 * NS_MS;
         client_sendf(writer, "MULTI\r\n" COUNT "\r\nMSET {a}seen 1 {c}seen 1\r\nEXEC");
         cluster_run(&c, (uint64_t)expiry_ms + 5);
-        client_check(k, "MULTI\r\n" COUNT "\r\nEXEC", OK QUEUED "*1\r\n*1\r\n:1\r\n");
+        client_check(k, WRITING_COUNT, WRITING_COUNT_IS_1);
         client_sendf(k, "EXISTS {c}seen");
         if (bytes_equal(client_reply(k, &reply), BYTES(":0\r\n")))
             client_expect(writer, OK QUEUED QUEUED "*2\r\n*1\r\n:1\r\n" OK);
         buf_deinit(&reply);
+        cluster_deinit(&c);
+    }
+}
+
+/* The search fixes its time after 80 ms, and its last request reaches the group of {a} after 160
+ * ms. With a slower clock, it could also have seen a write that followed the transaction. */
+TEST(a_plain_search_runs_again_if_a_transaction_has_left_out_a_key_that_is_live_at_its_time)
+{
+    for (int offloaded = 0; offloaded < 2; offloaded++) {
+        struct cluster c;
+        cluster_init(&c, GROUPS, GROUPS, 1);
+        struct client *k = create_index(&c), *plain = client_open(&c, cluster_leader(&c, 1));
+        client_check(k, "PEXPIRE d:{a} 110", ":1\r\n");
+        world_link(c.w, cluster_leader(&c, 1), cluster_leader(&c, 3))->latency_ns = 80 * NS_MS;
+        client_sendf(plain, COUNT);
+        cluster_run(&c, 120);
+        client_check(k, WRITING_COUNT, WRITING_COUNT_IS_1);
+        assert_int_equal(plain->got.size, 0);
+        slow_cluster = offloaded ? &c : NULL, slow_ms = 1;
+        client_expect(plain, "*1\r\n:1\r\n");
+        slow_cluster = NULL;
         cluster_deinit(&c);
     }
 }

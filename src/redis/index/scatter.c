@@ -87,8 +87,8 @@ static void put_catalog(struct view *v, struct buf *out)
     (void)remote_rows_encode(v, buf_bytes(&key), (struct bytes){0}, false, SIZE_MAX, out);
 }
 
-/* The transaction's own locks must not keep a key alive for it (scatter_is_expired). If it keeps
- * them, no other lock may do so either, because that lock may end before the transaction does. */
+/* The transaction's own locks must not keep a key alive for it (scatter_is_expired). If it may
+ * write, no other lock may do so either: that lock may end first, and readers pass open writers. */
 static void answer_at(struct view *v, struct lock_owner *o, struct bytes page, struct buf *answer)
 {
     struct reader r = reader_of(keys_suffix(page, SCATTER_PAGE_HEAD));
@@ -99,7 +99,7 @@ static void answer_at(struct view *v, struct lock_owner *o, struct bytes page, s
         v->now_ms = (int64_t)reader_u64(&r);
     struct lock_table *locks = v->leader.locks;
     if (scatter_page_mode(page) == SCATTER_KEEPS_LOCK) {
-        v->leader.locks = NULL;
+        if (!o->only_reads) v->leader.locks = NULL;
         v->lifetime.tracked = true; /* for locks_end_search */
     }
     o->since_ms = INT64_MAX;

@@ -71,8 +71,8 @@ bool scatter_lock_catalog(struct view *v, struct scatter_parts *out);
 
 /* Returns true if an answer must leave out data of `key` that expires at `expire_ms`, which is -1
  * for never. As in KEYS, the data stays visible while another transaction that may have seen it
- * holds its locks, because that transaction may be ordered later (guarantee G9). A search that
- * keeps its own locks leaves the data out, and its group aborts that transaction instead. */
+ * holds its locks, because that transaction may be ordered later (guarantee G9). A search in a
+ * transaction that may write leaves the data out, and its group aborts that transaction instead. */
 bool scatter_is_expired(struct view *v, struct bytes key, int64_t expire_ms);
 
 /* Makes the command release its locks and run again soon, because the index is not ready. Once its

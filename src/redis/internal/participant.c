@@ -364,18 +364,27 @@ static bool has_lock_for(const struct lock_owner *o, const struct lock_args *loc
     return !(lock->page.traits & PAGE_NEEDS_LOCK) || (lock->token && o->searches);
 }
 
+/* A search that writes ignores the lock of a plain one, and may have left out data that would be
+ * live at the plain search's time. The transaction then runs again, at a later time. */
+static bool is_outdated_search(const struct view *v, const struct lock_args *lock)
+{
+    return lock->page.traits & PAGE_UNLOCKS && lock->page.time_ms < v->leader.locks->overruled_ms;
+}
+
 void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct lock_owner *o = owner_of(v, a);
     struct lock_args lock = lock_args_decode(a);
     SCOPED_BUF payload = {0};
     struct reading r = {v, &payload, .wants_leaves = lock.purpose == LOCK_FOR_BATCH};
-    if (!has_lock_for(o, &lock)) return reply_lost(v, lock.token, out);
+    if (!has_lock_for(o, &lock) || is_outdated_search(v, &lock))
+        return reply_lost(v, lock.token, out);
     if (!locks_items_valid(lock.items) || !locks_items_valid(lock.optional))
         return reply_error(out, ERR_BAD);
     if (follow_is_loading(v)) (void)lock_args_each_item(&lock, refuse_key_lock, v);
     if (v->refused) return;
     if (!o->since_ms) o->since_ms = v->now_ms;
+    o->only_reads = lock.only_reads;
     v->locking = true;
     SCOPED_BUF taken = put_lock_head(v, o, &lock, &payload);
     if (v->missed) return;
@@ -841,7 +850,9 @@ bool txn_end_search(struct lock_table *l, const struct lock_args *lock, int64_t 
     if ((lock->page.traits & (PAGE_NEEDS_LOCK | PAGE_UNLOCKS)) != PAGE_NEEDS_LOCK) return false;
     struct lock_owner *o = open_owner(l, lock->id, lock->token);
     uint32_t owners = l->owners;
-    if (o) locks_end_search(l, o, lock->page.time_ms, live_until_ms);
+    if (!o) return false;
+    o->only_reads = lock->only_reads; /* a pool thread has only a copy of the owner */
+    locks_end_search(l, o, lock->page.time_ms, live_until_ms);
     return l->owners < owners;
 }
 
