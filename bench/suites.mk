@@ -40,11 +40,11 @@ bench-juicefs: program $(BUILD)/juicefs $(BUILD)/metadata-servers ## Compare Jui
 $(BUILD)/metadata-servers: | $(BUILD)/build.ninja
 	micromamba create -y -q -p $(abspath $@) -c conda-forge etcd=3.4.16 postgresql=18
 
-bench-analytics: program $(BUILD)/spark/engines.txt ## Measure TPC-H's Q6 in DuckDB, and with BEFORE in Dask and Spark (needs micromamba)
-	JAVA_HOME=$(SPARK)/lib/jvm $(SPARK)/bin/python bench/analytics --synod $(SYNOD) $(if $(BEFORE),--before $(BEFORE))
+bench-analytics: program $(BUILD)/spark/engines.txt ## Measure TPC-H's Q6 in DuckDB, and with BEFORE in Dask and Spark (needs Java)
+	$(SPARK)/bin/python bench/analytics --synod $(SYNOD) $(if $(BEFORE),--before $(BEFORE))
 
 bench-bloom: program $(BUILD)/redisbloom ## Measure the log and the CPU time of Bloom filters beside RedisBloom (needs micromamba)
 	$(BLOOM_ENV) /usr/bin/python3 bench/bloom $(SYNOD)
 
 bench-spark: program $(BUILD)/spark ## Compare the CPU time of a job with PySpark (needs micromamba)
-	JAVA_HOME=$(SPARK)/lib/jvm $(SPARK)/bin/python bench/spark --synod $(SYNOD)
+	$(SPARK)/bin/python bench/spark --synod $(SYNOD)

@@ -1,5 +1,7 @@
 # The background jobs: tests that need hours, root or foreign programs. `tools/seeds --jobs` runs them
 # all, and `make test JOB=NAME` runs one. Each is a target job-NAME.
+#
+# The jobs use the language toolchains on the PATH, whose versions are in CONTRIBUTING.md.
 
 export PYTHONPATH = $(CURDIR)/tests/real
 
@@ -32,7 +34,7 @@ job-soak: program ## Look for leaks in a real cluster for SOAK_MINUTES minutes (
 
 FAULTS_TEST = /usr/bin/python3 tests/real/soak.py --only random_faults --output $(BUILD) \
     --history $(BUILD)/history --clock $(abspath $(BUILD))/tests/real/clock.so
-job-faults: program fault-tools ## Inject random faults into a real cluster for SOAK_MINUTES minutes (needs root and micromamba)
+job-faults: program fault-tools ## Inject random faults into a real cluster for SOAK_MINUTES minutes (needs root and Go)
 	before=$(or $(BEFORE),$$(tools/baseline $(BUILD)/baseline)) && \
 	    $(FAULTS_TEST) $(SYNOD) --before "$$before" --minutes $(SOAK_MINUTES) --keep \
 	        --record $$(git describe --always --dirty --abbrev=12 --exclude '*'); \
@@ -43,18 +45,18 @@ job-faults: program fault-tools ## Inject random faults into a real cluster for 
 # The run without a bug must pass, or the other failures would prove nothing.
 FAULT_BUGS ?= wal_in_page_cache majority_minus_one txn_read_ignores_prepared feed_forgets_outbox backup_skips_entry
 MUTATED = build-mutants/build/synod
-job-faults-mutants: $(BUILD)/build.ninja fault-tools ## Check that random faults reveal five planted bugs (needs root and micromamba)
+job-faults-mutants: $(BUILD)/build.ninja fault-tools ## Check that random faults reveal five planted bugs (needs root and Go)
 	tools/mutants build synod
 	$(FAULTS_TEST) $(MUTATED) --seed 4 --minutes 2
 	set -e; for bug in $(FAULT_BUGS); do echo "$$bug:"; \
 	    SYNOD_MUTANT=$$bug $(FAULTS_TEST) $(MUTATED) --seed 4 --minutes 2 | grep -A 1 '^not ok'; \
 	done
 
-fault-tools: $(BUILD)/toolchains
+fault-tools: $(BUILD)/build.ninja
 	@tools/deps --faults
 	@ninja -C $(BUILD) tests/real/clock.so
-	$(BUILD)/toolchains/bin/go test -C tests/apps/go ./history
-	$(BUILD)/toolchains/bin/go build -C tests/apps/go -o $(abspath $(BUILD))/history ./history
+	go test -C tests/apps/go ./history
+	go build -C tests/apps/go -o $(abspath $(BUILD))/history ./history
 
 job-large: program ## Measure routine operations on nodes with LARGE_GB of data (default: 5; needs ten times that of disk)
 	/usr/bin/python3 tests/real/large_data.py $(SYNOD) --long --gb $(LARGE_GB)
@@ -66,16 +68,14 @@ job-compat: $(BUILD)/build.ninja ## Compare the data commands with Redis 8.8 and
 	@ninja -C $(BUILD) synod tests/redis/redis_drive
 	@tools/compat $(BUILD)
 
-APPS_TEST = PATH="$(abspath $(BUILD))/toolchains/bin:$$PATH" /usr/bin/python3
-job-apps: program $(BUILD)/toolchains $(BUILD)/juicefs ## Test libraries such as Sidekiq and go-redis during faults (needs micromamba)
+job-apps: program $(BUILD)/juicefs ## Test libraries such as Sidekiq and go-redis during faults (needs Go, Rust, Java and Maven)
 	@tools/deps --apps
 	/usr/bin/python3 tests/real/apps.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/apps
 	PYTHONPATH=tests/real /usr/bin/python3 ext/sentinel/tests/sentinel.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/npm
 	/usr/bin/python3 tests/real/cache_and_queue.py $(SYNOD)
 	PYTHONPATH=tests/real /usr/bin/python3 ext/search/tests/search_apps.py $(SYNOD) --node-modules $(BUILD)/tests/real/search-apps
-	@tools/deps --java
-	$(APPS_TEST) tests/real/compiled_apps.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/compiled
-	$(APPS_TEST) tests/real/go_example.py $(SYNOD)
+	/usr/bin/python3 tests/real/compiled_apps.py $(SYNOD) --long --node-modules $(BUILD)/tests/real/compiled
+	/usr/bin/python3 tests/real/go_example.py $(SYNOD)
 	/usr/bin/python3 tests/real/java_example.py $(SYNOD)
 	PATH="$(abspath $(BUILD))/juicefs/bin:$$PATH" /usr/bin/python3 tests/real/juicefs.py $(SYNOD) --long
 
@@ -83,13 +83,10 @@ $(BUILD)/juicefs: | $(BUILD)/build.ninja
 	@tools/deps --juicefs
 	/usr/bin/python3 -m pip install -q --root-user-action ignore --target $@ -r tests/apps/juicefs.txt
 
-$(BUILD)/toolchains: | $(BUILD)/build.ninja
-	micromamba create -y -q -p $(abspath $@) -c conda-forge go-nocgo=1.26 rust=1.95
-
 VENV = $(BUILD)/tests/venv
-job-pip: program ## Test the Python package in a fresh virtual environment with the newest redis-py
+job-pip: program ## Test the Python package with Python 3.15 and the newest redis-py
 	@tools/deps --apps
-	/usr/bin/python3 -m venv --clear $(VENV) && cp -r python $(VENV)/package
+	python3.15 -m venv --clear $(VENV) && cp -r python $(VENV)/package
 	$(VENV)/bin/pip install -q ./$(VENV)/package
 	$(VENV)/bin/python tests/real/python_package.py $(SYNOD) --io epoll
 	$(VENV)/bin/python tests/real/libraries.py $(SYNOD) --io epoll --node-modules $(abspath $(BUILD))/tests/real/npm
@@ -115,12 +112,12 @@ job-helm: program $(BUILD)/kubernetes ## Test the Helm chart's life cycle (needs
 	PATH="$$PATH:$(CURDIR)/$(BUILD)/kubernetes/bin" /usr/bin/python3 tests/real/helm.py $(SYNOD) --io epoll
 
 OIDC = $(abspath $(BUILD))/tests/oidc
-job-oidc: program $(BUILD)/kubernetes $(BUILD)/toolchains ## Test login by token with real issuers and three libraries (needs root and micromamba)
+job-oidc: program $(BUILD)/kubernetes ## Test login by token with real issuers and three libraries (needs root, Go and micromamba)
 	@tools/deps --oidc
 	mkdir -p $(OIDC) && cp ext/oidc/tests/clients/* $(OIDC)
 	npm ci --prefix $(OIDC) --no-audit --no-fund --ignore-scripts
 	/usr/bin/python3 -m pip install -q --root-user-action ignore --upgrade --target $(OIDC)/python -r $(OIDC)/requirements.txt
-	$(BUILD)/toolchains/bin/go build -C $(OIDC) -buildvcs=false -o app .
+	go build -C $(OIDC) -buildvcs=false -o app .
 	PATH="$$PATH:$(abspath $(BUILD))/kubernetes/bin" /usr/bin/python3 ext/oidc/tests/real_issuers.py $(SYNOD) --node-modules $(OIDC)
 
 $(BUILD)/kubernetes: | $(BUILD)/build.ninja
@@ -159,20 +156,19 @@ job-migrate: program ## Test live migration from Redis 7.0 and 8.8, Valkey 9.1 a
 
 SPARK = $(abspath $(BUILD))/spark
 # pip builds inside the folder that it installs, so it gets a copy.
-job-spark: program $(BUILD)/spark/engines.txt ## Test the Python package with DuckDB, Polars, DataFusion, Dask and Spark (needs micromamba)
+job-spark: program $(BUILD)/spark/engines.txt ## Test the Python package with DuckDB, Polars, DataFusion, Dask and Spark (needs Java)
 	rm -rf $(SPARK)/package && cp -r python $(SPARK)/package
 	$(SPARK)/bin/pip install -q --root-user-action ignore --no-index --no-deps \
 	    --no-build-isolation --force-reinstall $(SPARK)/package
 	set -e; for test in python_package arrow_reader frames untidy_tables spark_source tpch; do \
-	    JAVA_HOME=$(SPARK)/lib/jvm $(SPARK)/bin/python tests/real/$$test.py $(SYNOD) --io epoll; \
+	    $(SPARK)/bin/python tests/real/$$test.py $(SYNOD) --io epoll; \
 	done
 
 $(BUILD)/spark/engines.txt: tests/apps/engines.txt | $(BUILD)/spark
 	$(SPARK)/bin/pip install -q --root-user-action ignore -r $< && cp $< $@
 
 $(BUILD)/spark: | $(BUILD)/build.ninja
-	micromamba create -y -q -p $(SPARK) -c conda-forge python=3.12 pyspark=4.1.2 openjdk=21 \
-	    pyarrow=25.0.0 pandas=3.0.6 redis-py=7.4.0 pip setuptools
+	python3 -m venv $(SPARK)
 
 job-upgrade: program ## Test a rolling upgrade from the baseline commit, or from the program BEFORE
 	before=$(or $(BEFORE),$$(tools/baseline $(BUILD)/baseline)) && \

@@ -5,7 +5,6 @@ const { deepStrictEqual: check } = require('assert');
 const { setTimeout: sleep } = require('timers/promises');
 const library = process.argv[2], [port, pipelineWrites] = process.argv.slice(3).map(Number);
 const KEYS = 8;
-const before = parseInt(process.versions.node) < 20 ? '-5' : ''; // the newest versions need Node.js 20
 
 function fail(subject, error) {
   console.log(`${subject}: ${error}`.replace(/\s+/g, ' '));
@@ -15,7 +14,7 @@ function fail(subject, error) {
 // Returns one interface to both libraries. `multi` returns null if a watched key has changed.
 async function connect() {
   if (library === 'ioredis') {
-    const c = new (require('ioredis' + before))(port, '127.0.0.1');
+    const c = new (require('ioredis'))(port, '127.0.0.1');
     const values = replies => replies && replies.map(([error, value]) => error || value);
     return {
       call: (...words) => c.call(...words),
@@ -23,7 +22,7 @@ async function connect() {
       pipeline: commands => c.pipeline(commands).exec().then(values),
     };
   }
-  const { createClient, WatchError } = require('redis' + before);
+  const { createClient, WatchError } = require('redis');
   const c = await createClient({ url: `redis://127.0.0.1:${port}` }).on('error', error => fail(library, error)).connect();
   const batch = commands => commands.reduce((m, words) => m.addCommand(words), c.multi());
   return {

@@ -1,11 +1,10 @@
 // A writer for ext/sentinel/tests/sentinel.py, which describes the protocol: node sentinel.js NAME
 'use strict';
 const fs = require('fs');
-const before = parseInt(process.versions.node) < 20 ? '-5' : ''; // the newest versions need Node.js 20
 const AsyncFunction = (async () => {}).constructor;
 
 (async () => {
-  const client = await new AsyncFunction('require', `${process.env.CONNECT}; return client;`)(name => require(name + before));
+  const client = await new AsyncFunction('require', `${process.env.CONNECT}; return client;`)(require);
   client.on('error', () => {});
   const add = (client.sadd || client.sAdd).bind(client);
   for (let n = 1; !fs.existsSync(process.env.STOP); n++) {

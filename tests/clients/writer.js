@@ -4,16 +4,15 @@
 'use strict';
 const [library, ...ports] = process.argv.slice(2);
 const WORKERS = 4, KEYS = 50;
-const before = parseInt(process.versions.node) < 20 ? '-5' : ''; // the newest versions need Node.js 20
 
 async function open() {
   if (library === 'ioredis') {
-    const { Cluster } = require('ioredis' + before);
+    const { Cluster } = require('ioredis');
     const c = new Cluster(ports.map(port => ({ host: '127.0.0.1', port: Number(port) })), { redisOptions: { commandTimeout: 20000 } });
     c.on('error', () => {});
     return c;
   }
-  const { createCluster } = require('redis' + before);
+  const { createCluster } = require('redis');
   const c = createCluster({ rootNodes: ports.map(port => ({ socket: { host: '127.0.0.1', port: Number(port) } })) });
   c.on('error', () => {}), c.on('node-error', () => {});
   await c.connect();

@@ -232,14 +232,11 @@ def hiredis_works_plain_pipelined_and_asynchronous(env):
     program_passes([env.options.hiredis, *ports(c)])
 
 
-def npm_client(env, program, package, node=20):
+def npm_client(env, program, package):
     """Runs a test program with the given npm package. The previous version of a library has an
     alias in tests/clients/package.json.
     """
     where = npm_folder(env)
-    version = run(["node", "--version"]).stdout.strip()
-    if int(version[1:].split(".")[0]) < node:
-        raise Skip(f"{package} needs Node.js {node}, this is {version}")
     c = env.cluster().for_cluster_clients().up()
     program_passes(["env", f"CLIENT={package}", "node", program, *ports(c)], cwd=where)
 
@@ -251,7 +248,7 @@ def ioredis_6_works_plain_pipelined_and_clustered(env):
 
 @scenario(limit=270)
 def ioredis_5_works_plain_pipelined_and_clustered(env):
-    npm_client(env, "ioredis.js", "ioredis-5", node=12)
+    npm_client(env, "ioredis.js", "ioredis-5")
 
 
 @scenario(limit=270)
@@ -261,19 +258,17 @@ def node_redis_6_works_in_resp2_and_resp3_and_clustered(env):
 
 @scenario(limit=270, tag="slow")
 def node_redis_5_works_in_resp2_and_resp3_and_clustered(env):
-    npm_client(env, "node-redis.js", "redis-5", node=18)
+    npm_client(env, "node-redis.js", "redis-5")
 
 
 @scenario(limit=270)
 def valkey_glide_2_works_in_resp2_and_resp3_and_clustered(env):
-    npm_client(env, "valkey-glide.js", "@valkey/valkey-glide", node=16)
+    npm_client(env, "valkey-glide.js", "@valkey/valkey-glide")
 
 
 @scenario(limit=270, real_timers=True)
 def node_redis_and_ioredis_see_no_error_during_a_rolling_restart(env):
     where = npm_folder(env)
-    if int(run(["node", "--version"]).stdout[1:].split(".")[0]) < 20:
-        raise Skip("these clients need Node.js 20")
     c = env.cluster().up()
     clients = [subprocess.Popen(["env", f"CLIENT={name}", "node", "moving.js", str(c.nodes[0].port)], cwd=where, text=True,
                                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) for name in ("redis", "ioredis")]

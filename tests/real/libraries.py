@@ -18,7 +18,7 @@ import types
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from clock import Clock
-from harness import Skip, die_with_parent, expect, main, refused, run, scenario, until
+from harness import die_with_parent, expect, main, refused, run, scenario, until
 from lossy_proxy import LossyProxy
 from programs import npm_folder
 
@@ -36,8 +36,6 @@ def read(path):
 def node_js(env, ioredis="ioredis-5"):
     """Installs the package beside this version of ioredis, and returns the command of library.js."""
     packages, where = f"{npm_folder(env)}/node_modules", f"{env.dir}/node_modules"
-    if ioredis == "ioredis" and int(run(["node", "--version"]).stdout[1:].split(".")[0]) < 20:
-        raise Skip("ioredis 6 needs Node.js 20")
     shutil.copytree(f"{ROOT}/js", f"{where}/synod")
     os.symlink(f"{packages}/{ioredis}", f"{where}/ioredis")
     return ["node", shutil.copy(f"{ROOT}/tests/clients/library.js", env.dir)]
