@@ -991,7 +991,11 @@ def selected(options):
 
 
 def main(description=None):
-    options = options_parse(description or inspect.getmodule(inspect.stack()[1][0]).__doc__)
+    """Runs the calling file's scenarios and exits, so that no caller can drop the status."""
+    sys.exit(run_selected(options_parse(description or inspect.getmodule(inspect.stack()[1][0]).__doc__)))
+
+
+def run_selected(options):
     for variable in ("SYNOD_TEST_SEED", "SYNOD_TEST_SANITIZED"):
         os.environ.pop(variable, None)  # A server would report it as an ignored directive.
     signal.signal(signal.SIGALRM, on_timeout)
