@@ -350,7 +350,7 @@ class SynodDataSource(DataSource):
                 raise SynodError("declare the columns with .option('schema', 'name type, ...') instead of "
                                  ".schema(), or set the option 'snapshot', so that all queries read the same data")
             self._reader = ColumnReader(self.options)
-        self._reader.arrow_schema = to_arrow_schema(schema)
+        self._reader.arrow_schema = to_arrow_schema(schema, timezone="UTC")
         return self._reader
 
     def writer(self, schema, overwrite):
