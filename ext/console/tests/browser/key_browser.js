@@ -1,7 +1,4 @@
 // Drives redis-commander, the key browser that docs/how-to/console.md names, through its own pages.
-//
-// It works only in the layout of a global installation (findings/redis-commander-local-install.sh),
-// so update package-lock.json with `npm install --install-strategy=shallow`.
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -15,10 +12,10 @@ const MANY = 500; // more than one page of its SCAN
 const TYPES = {
   string: { create: ["SET", "old"], read: ["GET"] },
   json: { create: ["JSON.SET", "$", '{"name":"old"}'], read: ["JSON.GET"] },
-  list: { create: ["RPUSH", "old", "kept"], read: ["LRANGE", 0, -1], form: "ListValue", field: "#listValue", remove: "ListValue" },
-  set: { create: ["SADD", "old", "kept"], read: ["SMEMBERS"], form: "SetMember", field: "#setMember", remove: "SetMember" },
-  zset: { create: ["ZADD", 1, "old", 2, "kept"], read: ["ZRANGE", 0, -1], form: "ZSetValue", field: "#zSetValue", remove: "ZSetValue" },
-  hash: { create: ["HSET", "a", "old", "b", "kept"], read: ["HVALS"], form: "HashField", field: "#hashFieldValue", remove: "HashField" },
+  list: { create: ["RPUSH", "old", "kept"], read: ["LRANGE", 0, -1], hasElements: true },
+  set: { create: ["SADD", "old", "kept"], read: ["SMEMBERS"], hasElements: true },
+  zset: { create: ["ZADD", 1, "old", 2, "kept"], read: ["ZRANGE", 0, -1], hasElements: true },
+  hash: { create: ["HSET", "a", "old", "b", "kept"], read: ["HVALS"], hasElements: true },
   stream: { create: ["XADD", "1-1", "a", "old"], read: ["XRANGE", "-", "+"] },
 };
 
@@ -26,63 +23,75 @@ async function drive(page, port, url) {
   const load = () => page.goto(url, { waitUntil: "networkidle" });
   const redis = (...args) => execFileSync("redis-cli", ["-p", port, "-n", DATABASE, ...args].map(String), { encoding: "utf8" }).trim();
   const on = (type, [name, ...args]) => redis(name, `shop:${type}`, ...args);
-  const node = (text) => page.locator("#keyTree a", { hasText: text }).first();
+  const node = (name) => page.getByRole("treeitem", { name, exact: true });
+  const dialog = page.getByRole("dialog").last(), main = page.getByRole("main");
+  const press = (where, name) => where.getByRole("button", { name, exact: true }).click();
+  const fill = (where, name, text) => where.getByRole("textbox", { name, exact: true }).fill(text);
   async function until(what, check) {
     for (let tries = 0; !check(); tries++) {
       assert(tries < 300, `timed out waiting until ${what}`);
       await page.waitForTimeout(100);
     }
   }
-  async function openShop() {
-    await load();
-    await page.locator("#keyTree li li", { hasText: "shop:*" }).locator(".jstree-ocl").first().click();
-  }
   async function open(type, text) {
-    await openShop();
-    await node(new RegExp(`^${type}`)).click();
-    await page.waitForFunction((wanted) => (document.querySelector("#stringValue")?.value ?? document.querySelector("#itemData")?.innerText)?.includes(wanted), text);
+    await load();
+    if (await node("shop").getAttribute("aria-expanded") !== "true") await node("shop").click();
+    await node(type).click();
+    await main.filter({ hasText: `shop:${type}` }).getByText(text).first().waitFor();
   }
-  const row = (text) => page.locator("#itemData tbody tr", { hasText: text });
+  const openRow = (text) => main.getByRole("row").filter({ hasText: text }).click();
+  async function removeRow(type, text) {
+    await open(type, text);
+    await openRow(text);
+    await press(dialog, "Delete");
+    await press(dialog, "Yes, delete");
+  }
 
   for (const [type, { create }] of Object.entries(TYPES)) on(type, create);
-  redis("MSET", ...Array.from({ length: MANY }, (_, i) => [`many:${i}`, i]).flat());
+  // The name of the folder "m*" would match the other one as a pattern.
+  redis("MSET", "m*:0", 0, ...Array.from({ length: MANY }, (_, i) => [`many:${i}`, i]).flat());
   await load();
-  await node(`many:* (${MANY})`).waitFor();
-  await node("local").click();
-  await page.locator("#body", { hasText: /redis version/i }).waitFor();
+  await node("many").filter({ hasText: String(MANY) }).waitFor();
+  await main.getByRole("row", { name: /^redis_version/ }).waitFor();
 
-  for (const [type, { read, form, field, remove }] of Object.entries(TYPES)) {
+  for (const [type, { read, hasElements }] of Object.entries(TYPES)) {
     await open(type, "old");
-    if (form) {
-      await row("old").dblclick();
-      await page.locator(field).fill("new");
-      await page.locator(`#edit${form}Button`).click();
+    if (hasElements) {
+      await openRow("old");
+      await fill(dialog, "Value", "new");
+      await press(dialog, "Save");
     } else if (type === "stream") {
-      await page.locator("#itemActionsBar button", { hasText: "Add" }).click();
-      for (const [id, text] of [["Timestamp", "2-1"], ["Field", "a"], ["Value", "new"]]) await page.locator(`#addXSet${id}`).fill(text);
-      await page.locator("#saveXMemberButton").click();
-      await open(type, "new");
-      await row("old").locator(".btn-remove").click();
+      await press(main, "Add entry");
+      await fill(dialog, "Name 1", "a");
+      await fill(dialog, "Value 1", "new");
+      await press(dialog, "Add");
+      await until("the entry is added", () => on(type, ["XLEN"]) === "2");
+      await removeRow(type, "old");
     } else {
-      await page.locator("#stringValue").fill(type === "json" ? '{"name":"new"}' : "new");
-      await page.locator("#body #saveKeyButton").click();
+      on(type, ["EXPIRE", 1000]);
+      await main.getByText("Text", { exact: true }).click();
+      await fill(main, ...(type === "json" ? ["Document", '{"name":"new"}'] : ["Value", "new"]));
+      await press(main, "Save");
     }
     await until(`the ${type} is edited`, () => /new/.test(on(type, read)) && !/old/.test(on(type, read)));
-    if (remove) {
-      await open(type, "new");
-      await row("new").dblclick();
-      await page.locator(`#remove${remove}Button`).click();
+    if (type === "string") assert(on(type, ["TTL"]) > 0);
+    if (hasElements) {
+      await removeRow(type, "new");
       await until(`an element of the ${type} is removed`, () => on(type, read) === "kept");
     }
-    await open(type, remove ? "kept" : "new");
-    await page.locator("#itemActionsBar button", { hasText: "Delete Key" }).click();
+    await open(type, hasElements ? "kept" : "new");
+    await press(main, "Delete…");
+    await press(dialog, "Delete");
     await until(`the ${type} is deleted`, () => on(type, ["EXISTS"]) === "0");
   }
 
-  await load();
-  await node("many:*").click();
-  await page.locator("button", { hasText: "Delete Branch" }).click();
-  await until("the branch is deleted", () => redis("DBSIZE") === "0");
+  for (const [folder, left] of [["m*", MANY], ["many", 0]]) {
+    await load();
+    await node(folder).click({ button: "right" });
+    await page.getByRole("menuitem", { name: "Delete folder…" }).click();
+    await press(dialog, "Delete all");
+    await until(`the folder ${folder} is deleted`, () => redis("DBSIZE") === String(left));
+  }
 }
 
 // Lists, shows, edits and deletes a key of each type on the node at `port`. The key browser listens
@@ -96,7 +105,6 @@ export async function testKeyBrowser(browser, port, webPort, dir) {
   const page = await browser.newPage();
   try {
     while (!/listening on/.test(output)) await once(server.stdout, "data", { signal: AbortSignal.timeout(60_000) });
-    page.on("dialog", (dialog) => dialog.accept());
     await drive(page, port, `http://127.0.0.1:${webPort}/`);
     assert.doesNotMatch(output + errors, /ReplyError|not supported/);
   } catch (error) {
