@@ -39,6 +39,7 @@ RUN    ?=
 ONLY   ?=
 JOB    ?=
 VERIFY ?=
+PACKAGE = build-package
 ARM64   = build-arm64
 
 .PHONY: all deps program simulator run test ci verify check format bench deb dist dist-arm64 \
@@ -99,13 +100,15 @@ format: ## Format the C sources with clang-format
 
 bench: bench-$(SUITE) ## Run the main benchmarks, or another SUITE
 
-deb: program ## Build the Debian package
+# Debian's compiler builds the release files, because a newer one needs its own C++ library at run time.
+deb: ## Build the Debian package, build-package/synod.deb
 	@tools/deps --deb
-	tools/deb $(BUILD)
+	@$(MAKE) --no-print-directory BUILD=$(PACKAGE) VARIANT=release CC=/usr/bin/gcc CXX=/usr/bin/g++ program
+	tools/deb $(PACKAGE)
 
-dist: deb ## Build the release tarball, the Debian package and their checksums in build/dist/
+dist: deb ## Build the release tarball, the Debian package and their checksums in build-package/dist/
 	@tools/deps --dist
-	tools/dist $(BUILD)
+	tools/dist $(PACKAGE)
 
 dist-arm64: $(ARM64)/build.ninja ## Cross-compile the arm64 tarball into build-arm64/dist/
 	@ninja -C $(ARM64) synod

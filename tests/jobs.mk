@@ -176,12 +176,12 @@ job-upgrade: program ## Test a rolling upgrade from the baseline commit, or from
 
 job-deb: deb ## Install the Debian package in three containers and test it (needs root)
 	@tools/deps --deb-test
-	tests/real/package.sh $(BUILD)/synod.deb
+	tests/real/package.sh $(PACKAGE)/synod.deb
 
 DEBIAN_ROOTS = $(BUILD)/debian/bookworm $(BUILD)/debian/trixie
 job-dist: dist $(DEBIAN_ROOTS) ## Run the tarball on bare Debian 12 and 13 (needs root)
 	@tools/deps --dist-test
-	tests/real/tarball.sh $(BUILD)/dist $(DEBIAN_ROOTS)
+	tests/real/tarball.sh $(PACKAGE)/dist $(DEBIAN_ROOTS)
 
 job-debian-13: $(BUILD)/debian/trixie ## Run `make test` on HEAD in a fresh Debian 13, as a user with sudo (needs root)
 	tools/debian-test $<

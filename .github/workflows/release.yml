@@ -34,7 +34,7 @@ jobs:
         run: make dist
       - name: Check that the tag names the program's version
         if: github.ref_type == 'tag'
-        run: test "v$(build/synod version | cut -d' ' -f2)" = "$GITHUB_REF_NAME"
+        run: test "v$(build-package/synod version | cut -d' ' -f2)" = "$GITHUB_REF_NAME"
       - name: Check that every failed seed is explained
         run: tools/evidence --release
       - name: Test the tarball on Debian 12 and 13
@@ -51,11 +51,11 @@ jobs:
           if-no-files-found: error
       - name: Discard the tarball that needs the newer glibc
         if: matrix.debian != 12
-        run: rm build/dist/*.tar.gz
+        run: rm build-package/dist/*.tar.gz
       - uses: actions/upload-artifact@v4
         with:
           name: debian-${{ matrix.debian }}
-          path: build/dist/synod*
+          path: build-package/dist/synod*
           if-no-files-found: error
 
   assemble:

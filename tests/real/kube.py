@@ -291,8 +291,10 @@ class Kubernetes:
         shutil.copy(synod, root + "/usr/bin/synod")
         curl = re.search(r"libcurl\.so\.4 .* => (\S+)", run(["/sbin/ldconfig", "-p"], check=True).stdout)[1]
         for library in {curl, *re.findall(r"(/\S+) \(0x", run(["ldd", synod, curl], check=True).stdout)}:
-            os.makedirs(root + os.path.dirname(library), exist_ok=True)
-            shutil.copy(library, root + library)
+            # The root has no cache of libraries, so they must be in a default directory.
+            directory = root + (os.path.dirname(library) if "/ld-" in library else "/usr/lib")
+            os.makedirs(directory, exist_ok=True)
+            shutil.copy(library, directory)
         write(root + "/etc/resolv.conf", f"search {self.namespace}.svc.cluster.local svc.cluster.local cluster.local\n"
                                          f"nameserver {GATEWAY}\noptions ndots:5\n")
         return root
