@@ -67,8 +67,10 @@ def install(source, where):
     lock = os.path.join(where, "package-lock.json")
     fresh = not os.path.exists(os.path.join(where, "complete")) or not filecmp.cmp(os.path.join(source, "package-lock.json"), lock, shallow=False)
     for name in os.listdir(source):
-        if name.endswith((".js", ".json")):
-            shutil.copy(os.path.join(source, name), where)
+        original, copy = os.path.join(source, name), os.path.join(where, name)
+        # Copying empties the file for a moment, and a program may be starting from it.
+        if name.endswith((".js", ".json")) and not (os.path.exists(copy) and filecmp.cmp(original, copy, shallow=False)):
+            shutil.copy(original, copy)
     if fresh:
         done = run(["npm", "ci", "--no-audit", "--no-fund", "--ignore-scripts", "--fetch-retries=1", "--fetch-timeout=20000"], timeout=180, cwd=where)
         if done.returncode != 0:
