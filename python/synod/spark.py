@@ -157,7 +157,8 @@ class ColumnReader(SnapshotReader):
     def batches(self, split):
         schema = self.inferred or self.arrow_schema  # Spark's schema lacks the marks of JSON columns
         columns = declared_columns(self.rows, schema, named_sources(self.rows, "key", self.sources, schema))
-        return Piece(split, self.rows, *columns, self.errors).batches(schema.names)
+        # Spark requires exactly its own schema. The cast rejects a null in a column that is NOT NULL.
+        return (batch.cast(self.arrow_schema) for batch in Piece(split, self.rows, *columns, self.errors).batches(schema.names))
 
 
 class ValueReader(SnapshotReader):

@@ -255,6 +255,7 @@ def typed_columns_are_written_by_retried_tasks_and_read_back_exactly(env):
     expect(inferred.first().asDict() == {"key": "doc", "city": "Oslo", "at": '{"city":"Oslo"}', "n": 1})
     expect(lenient.where("n = 1").collect() == [(None, "doc", 1)])
     expect_failure(documents(schema="city int").collect, "cannot read key 'doc'")
+    expect_failure(documents(schema="city string, absent int NOT NULL").collect, "'absent' with null values")
 
 
 @spark_scenario
