@@ -5,11 +5,21 @@ A node's "number" is the N of its directory nodeN. It may differ from its id in 
 import binascii
 import json
 import os
-import select
 import signal
 import subprocess
+import time
 
 from support import HANG_S, Client, Failure, check
+
+
+def has_exited(pid):
+    """Returns true once all its threads have ended. Some builds of Python lack os.pidfd_open."""
+    try:
+        with open(f"/proc/{pid}/status", encoding="ascii", errors="replace") as file:
+            status = file.read()
+    except (FileNotFoundError, ProcessLookupError):
+        return True
+    return "\nState:\tZ" in status and "\nThreads:\t1\n" in status
 
 
 class Status:
@@ -95,13 +105,15 @@ class Cluster:
 
     def kill(self, number):
         """Sends SIGKILL directly, because the moment may pass before `synod cluster kill` runs."""
-        process = os.pidfd_open(int((self.dir / f"node{number}.pid").read_text().split()[0]))
-        signal.pidfd_send_signal(process, signal.SIGKILL)
+        pid = int((self.dir / f"node{number}.pid").read_text().split()[0])
+        os.kill(pid, signal.SIGKILL)
         self.running = [n for n in self.running if n != number]
         self.kills += 1
-        check(select.select([process], [], [], HANG_S)[0],
-              f"node {number} did not exit after SIGKILL; check whether its disk is stuck")
-        os.close(process)
+        deadline = time.monotonic() + HANG_S
+        while not has_exited(pid):
+            check(time.monotonic() < deadline,
+                  f"node {number} did not exit after SIGKILL; check whether its disk is stuck")
+            time.sleep(0.002)
 
     def remove(self, number):
         self.running = [n for n in self.running if n != number]
