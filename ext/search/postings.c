@@ -2,6 +2,7 @@
  * raises the cap until some plan stays below it. A leaf continues where it has stopped. */
 #include "ext/search/postings.h"
 
+#include "base/assert.h"
 #include "ext/search/fuzzy.h"
 
 #define CAP_FIRST  16
@@ -291,9 +292,20 @@ double postings_score(struct postings *p, uint32_t number, uint32_t length)
     return p->matcher->score;
 }
 
+/* The postings come in order of expiry, so the first live candidate limits the reply's lifetime. */
+static bool note_lifetime(struct postings *p, struct bytes key, int64_t expire_ms)
+{
+    if (!p->adds_documents && key_table_find(&p->keys, key) == KEY_TABLE_ABSENT) return true;
+    view_note_lifetime(view_of(p), expire_ms);
+    return false;
+}
+
 static bool mark_expired(void *ctx, const struct posting *posting)
 {
     struct postings *p = ctx;
+    ASSERT(posting->term.size == 8);
+    int64_t expire_ms = (int64_t)be64_get(posting->term.data);
+    if (expire_ms >= view_expiry_ms(view_of(p))) return note_lifetime(p, posting->key, expire_ms);
     uint32_t number = p->adds_documents ? postings_add(p, posting->key, MATCH_UNKNOWN)
                                         : key_table_find(&p->keys, posting->key);
     if (number != KEY_TABLE_ABSENT) postings_document(p, number)->hit = 0;
@@ -303,11 +315,12 @@ static bool mark_expired(void *ctx, const struct posting *posting)
 /* A document without hits keeps its MATCH_UNKNOWN. */
 bool postings_add_expired(struct postings *p)
 {
-    uint8_t never[8] = {0}, now[8];
+    const struct view *v = view_of(p);
+    uint8_t never[8] = {0}, end[8];
     if (!p->anchor->counts.expiring) return true;
-    be64_put(now, (uint64_t)view_expiry_ms(view_of(p)));
+    be64_put(end, v->lifetime.tracked ? UINT64_MAX : (uint64_t)view_expiry_ms(v));
     return rows_each_posting(p->rows, p->anchor, RECORD_EXPIRY_FIELD, bytes_of(never, 8),
-                             bytes_of(now, 8), false, mark_expired, p);
+                             bytes_of(end, 8), false, mark_expired, p);
 }
 
 bool postings_check_candidates(struct postings *p)
@@ -316,9 +329,9 @@ bool postings_check_candidates(struct postings *p)
     for (uint32_t i = 0; i < p->keys.count; i++)
         candidates += postings_document(p, i)->verdict == MATCH_UNKNOWN;
     for (size_t i = 0; i < leaf_count(p); i++) seeks += !leaf_at(p, i)->plan.complete;
-    /* A view that tracks lifetimes must see each candidate's expiry time. */
-    if (candidates <= seeks || (view_of(p)->lifetime.tracked && p->anchor->counts.expiring))
-        return true;
+    /* A view that tracks lifetimes may have to read every expiry time to find a candidate's. */
+    if (view_of(p)->lifetime.tracked) seeks += p->anchor->counts.expiring / POSTINGS_PER_RECORD;
+    if (candidates <= seeks) return true;
     uint64_t budget = (candidates - seeks) * POSTINGS_PER_RECORD;
     p->adds_documents = false;
     for (size_t i = 0; i < leaf_count(p) && budget; i++) {

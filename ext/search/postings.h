@@ -52,7 +52,8 @@ bool postings_cover_query(const struct postings *p);
 bool postings_find_candidates(struct postings *p, uint64_t count_max);
 /* Reads other leaves, and gives a verdict to the candidates for which the postings suffice. */
 bool postings_check_candidates(struct postings *p);
-/* Gives MATCH_UNKNOWN to the anchor's documents that have expired data, and adds them if needed. */
+/* Gives MATCH_UNKNOWN to the anchor's documents that have expired data, and adds them if needed.
+ * If the view tracks lifetimes, also records the earliest expiry time of the live candidates. */
 bool postings_add_expired(struct postings *p);
 /* Returns the BM25 score of a document with MATCH_YES and `length` words. If `length` is 0, returns
  * an upper bound of the score. */

@@ -382,9 +382,8 @@ bool group_search_visit_matches(struct group_search *g)
     }
     if (g->restricted) return continues(&t);
     t.needs_records = s->needs_records || g->matcher.idf || g->schema->score_source.size;
-    /* A view that tracks lifetimes must see each expiry time. */
-    t.matches_all = g->run.query.root->kind == QUERY_ALL && !g->view->lifetime.tracked &&
-                    (s->orders_by_key || s->sort_field >= 0);
+    t.matches_all =
+        g->run.query.root->kind == QUERY_ALL && (s->orders_by_key || s->sort_field >= 0);
     visit_ranges(&t);
     visit_anchors(&t);
     if (t.matches_all && group_search_discount_stale(g))

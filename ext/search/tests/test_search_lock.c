@@ -508,6 +508,31 @@ TEST(a_long_search_inside_multi_runs_again_if_another_one_has_left_out_its_key)
     cluster_deinit(&c);
 }
 
+/* The search reads no record here. The key that expires first is no hit of the second query. */
+TEST(a_search_inside_multi_runs_again_if_another_one_has_left_out_a_key_that_it_has_counted)
+{
+    static const char *const queries[] = {"*", "@t:{x}"};
+    for (int i = 0; i < 2; i++) {
+        struct cluster c;
+        cluster_init(&c, 3, GROUPS, 3);
+        struct client *first = create_index(&c), *second = client_open(&c, 1);
+        for (int n = 1; n < 9; n++) {
+            client_sendf(first, "HSET d:{a}%d t %s", n, n == 1 ? "y" : "x");
+            client_expect(first, ":1\r\n");
+        }
+        client_check(first, "PEXPIRE d:{a}1 150", ":1\r\n");
+        client_check(first, "PEXPIRE d:{a}2 200", ":1\r\n");
+        slow_cluster = &c, slow_ms = 2000;
+        client_sendf(first, "MULTI\r\nFT.SEARCH ix %s LIMIT 0 0\r\nSET seen 1\r\nEXEC", queries[i]);
+        cluster_run(&c, 500);
+        slow_cluster = NULL;
+        check_within(second, WRITING_COUNT, OK QUEUED QUEUED "*2\r\n*1\r\n:8\r\n" OK, 200);
+        check_within(second, "GET seen", "$-1\r\n", 200);
+        client_expect(first, OK QUEUED QUEUED "*2\r\n*1\r\n:8\r\n" OK);
+        cluster_deinit(&c);
+    }
+}
+
 /* The writer's messages to the group of {c} take 80 ms. For that long it is committing in the group
  * of {a}, where it cannot be aborted, while a read of {c}seen still passes it. */
 TEST(a_search_inside_multi_does_not_leave_out_a_key_before_a_commit_that_has_seen_it, CI)

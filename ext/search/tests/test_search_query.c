@@ -576,6 +576,24 @@ TEST(large_indexes_give_exact_pages_at_the_cost_of_the_rarest_clause, CI)
     pair_close(p);
 }
 
+#define IN_MULTI(line, reply) (EXPECT("MULTI", "OK"), EXPECT(line, "QUEUED"), EXPECT("EXEC", reply))
+
+TEST(a_search_inside_multi_does_not_read_the_documents_that_it_only_counts, CI)
+{
+    struct pair *p = pair_open();
+    EXPECT("FT.CREATE ix SCHEMA t TAG n NUMERIC", "OK");
+    EXPECT("EVAL \"for i = 1, 3000 do redis.call('HSET', i, 't', i % 3, 'n', i) end return 1\" 0",
+           "1");
+    for (int expiring = 0; expiring < 2; expiring++) {
+        if (expiring)
+            (void)run(p, "EVAL \"for i = 1, 3000, 7 do redis.call('EXPIRE', i, 1000) end\" 0");
+        pass_time(p, 3000);
+        IN_MULTI("FT.SEARCH ix * NOCONTENT SORTBY n LIMIT 1 1 TIMEOUT 1", "3000 2");
+        IN_MULTI("FT.SEARCH ix @t:{1} LIMIT 0 0 TIMEOUT 1", "1000");
+    }
+    pair_close(p);
+}
+
 TEST(a_sorted_page_of_json_documents_starts_at_its_range, CI)
 {
     struct pair *p = pair_open();
