@@ -785,6 +785,21 @@ static bool lacks_zones(const struct plan *pl)
     return false;
 }
 
+/* Returns true if a group needs a new replica, but has no majority that could add it. Balancing
+ * would make up for a load that never arrives. The next plan could choose another node for that
+ * replica, and move the other groups back. */
+static bool has_blocked_repair(const struct plan *pl)
+{
+    for (uint32_t g = 0; g < pl->group_count; g++) {
+        const struct placement_group *now = &pl->in->groups[g];
+        for (uint32_t i = 0; now->count && i < pl->group[g].count; i++)
+            if (plan_replica_is_new(pl, plan_replica_of(g, i)) &&
+                plan_spare_voters(pl->in, now) < 0)
+                return true;
+    }
+    return false;
+}
+
 /* ---- summary ---- */
 
 /* Computes weight_minimum (placement.h). Must run between the trim and fill phases. */
@@ -953,6 +968,7 @@ void placement_plan(const struct placement_input *in, void *scratch,
     trim(&pl);
     summarize_minimum(&pl);
     fill(&pl);
+    summary->repair_blocked = has_blocked_repair(&pl);
     if (!lacks_zones(&pl)) plan_balance(&pl);
     summary->imbalance_after = plan_imbalance(&pl);
     for (uint32_t g = 0; g < pl.group_count; g++) summarize_group(&pl, g);

@@ -29,7 +29,8 @@
  *     therefore moves nothing, and a rebalanced node stays stable. Two voters are exchanged only if
  *     the net weight shifted is at least an eighth of the weight copied. Every move or exchange
  *     must also improve the balance by that much. This rule moves no voter of a group that has a
- *     voter on a down node, and none at all while options.survive_zone leaves a group short.
+ *     voter on a down node. It moves none at all while options.survive_zone leaves a group short,
+ *     or while a group that needs a new replica has no majority.
  * R7. A group's leader is on an active node if the group has a voter on one. Among those voters,
  *     only the ones with the highest leader_preference may lead. For balance, a leader moves only
  *     from or to a node whose leader load deviates by more than the tolerance. One plan changes the
@@ -66,7 +67,7 @@
  * of its capacity.
  *
  * A plan is a fixed point: planning again for the resulting cluster changes nothing, unless
- * `leaders_capped` or `work_exhausted` reports unfinished work.
+ * `leaders_capped`, `work_exhausted` or `repair_blocked` reports unfinished work.
  *
  * The functions allocate nothing, borrow their arguments only for the call, and keep no state. They
  * may be called from any thread. */
@@ -210,6 +211,7 @@ struct placement_summary {
      * change the leaders of at most a quarter of the groups (rule R7). */
     bool leaders_capped;
     bool work_exhausted; /* the planner reached its step limit, so the caller should plan again */
+    bool repair_blocked; /* a group that needs a new replica has no majority, so R6 has paused */
 };
 
 /* Returns the number of bytes of scratch memory that the caller must provide for planning the

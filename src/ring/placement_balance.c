@@ -105,14 +105,15 @@ static bool step_is_better(const struct plan *pl, const struct step *a, const st
     return a->leads != b->leads ? b->leads : a->copied < b->copied;
 }
 
-/* Existing voters do not move while their group has a voter on a down node (R6), or while they are
- * held (R11). */
+/* Existing voters do not move while their group has a voter on a down node, while a repair lacks a
+ * majority (R6), or while they are held (R11). */
 static bool may_move(const struct plan *pl, uint32_t replica)
 {
     uint32_t g = plan_replica_group(replica);
     const struct placement_group *now = &pl->in->groups[g];
     uint16_t node = pl->in->nodes[pl->node_of[pl->replica_place[replica]]].id;
-    bool stays = pl->group[g].down || now->replicas_held || node == now->held_leader;
+    bool stays = pl->sum->repair_blocked || pl->group[g].down || now->replicas_held ||
+                 node == now->held_leader;
     return !stays || plan_replica_is_new(pl, replica);
 }
 

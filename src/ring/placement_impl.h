@@ -167,6 +167,10 @@ void plan_rebalance_all(struct plan *pl, bool (*rebalance)(struct plan *pl, uint
  * share, in thousandths. */
 uint32_t plan_imbalance(const struct plan *pl);
 
+/* Returns the number of further voters that the group can lose and still have a majority. It is
+ * negative if the group has none, and so cannot change its members. */
+int plan_spare_voters(const struct placement_input *in, const struct placement_group *g);
+
 /* Moves planned replicas between nodes to even out the nodes' loads (rule R6 of placement.h). */
 void plan_balance(struct plan *pl);
 void plan_leaders(struct plan *pl); /* chooses and balances the leaders (rule R7 of placement.h) */

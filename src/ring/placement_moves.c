@@ -97,20 +97,26 @@ static bool is_misplaced(const struct placement_input *in, const struct placemen
            (in->options.survive_zone && margin_after(in, g, &(struct placement_move){0}) <= 0);
 }
 
+int plan_spare_voters(const struct placement_input *in, const struct placement_group *g)
+{
+    int up = 0;
+    for (size_t i = 0; i < g->count; i++) up += is_up(in, g->node[i]);
+    return up - (g->count / 2 + 1);
+}
+
 static unsigned rank_of(const struct placement_input *in, const struct placement_group *g,
                         const struct placement_target *t)
 {
-    unsigned up = 0, majority = g->count / 2u + 1;
     bool danger = g->count < t->count, draining = false;
     if (!t->changed || !g->count) return RANK_NONE;
     for (size_t i = 0; i < g->count; i++) {
-        up += is_up(in, g->node[i]);
         if (has(t->node, t->count, g->node[i])) continue;
         danger |= role_of(in, g->node[i]) == PLACEMENT_DEAD;
         draining |= role_of(in, g->node[i]) == PLACEMENT_DRAINING;
     }
-    if (up < majority) return RANK_NONE;
-    if (danger) return up - majority < SPARE_MAX ? up - majority : SPARE_MAX;
+    int spare = plan_spare_voters(in, g);
+    if (spare < 0) return RANK_NONE;
+    if (danger) return (unsigned)spare < SPARE_MAX ? (unsigned)spare : SPARE_MAX;
     if (draining) return RANK_DRAINING;
     return is_misplaced(in, g) ? RANK_MISPLACED : RANK_REST;
 }

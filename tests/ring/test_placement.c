@@ -270,9 +270,11 @@ static void plan_and_check(struct world *w)
 }
 
 /* Adopts the plan and plans again, until the limit on leader changes no longer applies. The last
- * plan must change nothing. */
+ * plan must change nothing. Adopting a plan also repairs groups that have no majority, after which
+ * balancing resumes. */
 static void settle(struct world *w)
 {
+    if (w->sum.repair_blocked) adopt(w), plan_and_check(w);
     for (int i = 0; i < 50; i++) {
         bool more = w->sum.leaders_capped;
         adopt(w);

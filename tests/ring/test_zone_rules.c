@@ -226,22 +226,28 @@ TEST(in_random_layouts_no_move_makes_a_group_depend_on_a_zone_and_repairs_finish
     assert_true(checked > 500);
 }
 
+/* Makes one move at a time, with the groups in turns, until none is left. */
+static void drive_in_turns(struct world *w, uint64_t seed)
+{
+    struct placement_move move[GROUPS];
+    for (int moves = 0; next_moves(w, move); moves++) {
+        if (moves > 400) fail_msg("seed %d does not converge", (int)seed);
+        make_move(w, &move[0]);
+        w->next_group = move[0].group + 1;
+    }
+}
+
 TEST(in_random_layouts_balancing_ends_although_the_moves_run_one_at_a_time)
 {
     for (uint64_t seed = 1; seed <= test_rounds(400); seed++) {
         struct prng r;
         struct world w;
-        struct placement_move move[GROUPS];
         prng_init(&r, seed);
         any_world(&r, &w);
         adopt_plan(&w);
         w.in.options.survive_zone = seed % 2;
         for (int event = 0; event < 12; event++) {
-            for (int moves = 0; next_moves(&w, move); moves++) {
-                if (moves > 400) fail_msg("seed %d does not converge", (int)seed);
-                make_move(&w, &move[0]);
-                w.next_group = move[0].group + 1;
-            }
+            drive_in_turns(&w, seed);
             uint8_t role = (uint8_t)(prng_below(&r, 2) ? PLACEMENT_ACTIVE : prng_below(&r, 4));
             w.node[prng_below(&r, w.in.node_count)].role = role;
         }
@@ -399,6 +405,47 @@ TEST(plans_and_moves_give_a_group_one_replica_on_each_of_as_many_hosts_as_possib
                 if (!w.in.options.survive_zone && !w.sum.groups_lost)
                     assert_true(w.target[g].count >= (usable < wanted ? usable : wanted));
             }
+        }
+    }
+}
+
+/* Group 0 has lost two of its three voters. The other groups could move to the empty node 6. */
+TEST(balancing_waits_for_a_group_without_a_majority_but_repairs_do_not)
+{
+    struct world w;
+    world_init(&w, "aaaaaa", 8, 3);
+    w.in.options.survive_zone = false;
+    for (uint32_t g = 1; g < 7; g++)
+        w.group[g] = (struct placement_group){.id = g, .count = 3, .node = {3, 4, 5}};
+    w.group[0] = (struct placement_group){.id = 0, .count = 3, .node = {1, 2, 3}};
+    w.group[7] = (struct placement_group){.id = 7, .count = 3, .node = {1, 3, 4}};
+    w.node[0].role = w.node[1].role = PLACEMENT_DEAD;
+    assert_false(drive(&w, 1));
+    assert_true(drive(&w, 1));
+    for (size_t i = 0; i < 3; i++) assert_int_not_equal(w.group[7].node[i], 1);
+    w.node[1].role = PLACEMENT_ACTIVE;
+    assert_true(drive(&w, 400));
+    plan(&w);
+    assert_in_range(w.sum.imbalance_before, 0, 200);
+}
+
+/* With two replicas, each dead host leaves groups without a majority. */
+TEST(in_random_layouts_balancing_ends_although_hosts_are_dead, VERIFY)
+{
+    for (uint64_t seed = 1; seed <= test_rounds(8000); seed++) {
+        struct prng r;
+        struct world w;
+        prng_init(&r, seed);
+        draw_hosts(&r, &w);
+        w.in.options.replicas = 2, w.in.options.survive_zone = false;
+        for (size_t g = 0; g < w.in.group_count; g++) w.group[g].size = prng_below(&r, 40);
+        adopt_plan(&w);
+        for (int event = 0; event < 4; event++) {
+            uint16_t host = host_of(&w, (uint16_t)(1 + prng_below(&r, w.in.node_count)));
+            for (struct placement_node *n = w.node; n < w.node + w.in.node_count; n++)
+                if (host_of(&w, n->id) == host)
+                    n->role = event % 2 ? PLACEMENT_ACTIVE : PLACEMENT_DEAD;
+            drive_in_turns(&w, seed);
         }
     }
 }
