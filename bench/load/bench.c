@@ -33,6 +33,9 @@
 #define KIND_BYTES    48
 #define RECEIVE_BYTES (64u << 10)
 #define RECONNECT_NS  20000000ull
+/* A run without a duration ends after so long without a reply, or without its first connection. */
+#define SILENCE_S_MAX 30
+#define CONNECT_S_MAX 2
 
 static const char resp_usage[] =
     "usage: synod bench [options]\n\n"
@@ -79,7 +82,8 @@ struct bench {
     struct bench_keys draws;
     uint8_t *value;
     uint64_t issued, done; /* Operations, including the warm-up. */
-    bool measuring;
+    uint64_t last_reply_ns;
+    bool measuring, gave_up;
     struct histogram latency;         /* In nanoseconds. */
     uint64_t last_success_ns, gap_ns; /* gap_ns is the longest time between two successes. */
     struct error_kind kind[KINDS_MAX];
@@ -255,6 +259,7 @@ static bool consume_replies(struct bench *b, struct conn *c, uint64_t now)
         if (c->outstanding == 0) return false;
         c->outstanding--;
         b->done++;
+        b->last_reply_ns = now;
         if (result == BENCH_ERROR)
             error_count(b, error);
         else if (b->measuring)
@@ -326,13 +331,24 @@ struct measure {
     uint64_t memory;
 };
 
+/* Returns true if a run without a duration cannot complete its operations. */
+static bool is_stuck(struct bench *b, uint64_t now)
+{
+    uint64_t outstanding = 0, limit_s = b->issued ? SILENCE_S_MAX : CONNECT_S_MAX;
+    b->gave_up = now - b->last_reply_ns > limit_s * 1000000000;
+    if (b->gave_up || b->issued < b->requests || !b->errors) return b->gave_up;
+    /* Operations on a failed connection never complete. */
+    for (uint64_t i = 0; i < b->clients; i++) outstanding += b->conn[i].outstanding;
+    return outstanding == 0;
+}
+
 static void bench_run(struct bench *b, struct measure *m)
 {
     uint64_t start = clock_ns(), begin = start + b->warmup_ms * 1000000, check = start;
     uint64_t end = b->requests ? UINT64_MAX : begin + b->duration_ms * 1000000, now = start,
              cpu = 0;
     if (b->requests) begin = start;
-    b->last_success_ns = begin;
+    b->last_success_ns = b->last_reply_ns = begin;
     for (uint64_t i = 0; i < b->clients; i++) conn_open(b, &b->conn[i]);
 
     while (now < end && (b->requests == 0 || b->done < b->requests)) {
@@ -347,12 +363,7 @@ static void bench_run(struct bench *b, struct measure *m)
         if (now < check) continue;
         check = now + RECONNECT_NS;
         conns_reopen(b, now);
-        if (b->requests && b->issued == b->requests &&
-            b->errors) { /* Operations on a failed connection never complete. */
-            uint64_t outstanding = 0;
-            for (uint64_t i = 0; i < b->clients; i++) outstanding += b->conn[i].outstanding;
-            if (outstanding == 0) break;
-        }
+        if (b->requests && is_stuck(b, now)) break;
     }
     if (now - b->last_success_ns > b->gap_ns) b->gap_ns = now - b->last_success_ns;
     m->seconds = (double)(now - begin) / 1e9;
@@ -390,6 +401,19 @@ static void report(const struct bench *b, const struct measure *m)
     if (b->errors) printf("errors: %llu\n", (unsigned long long)b->errors);
     for (unsigned i = 0; i < b->kinds; i++)
         printf("  %-20s %llu\n", b->kind[i].code, (unsigned long long)b->kind[i].count);
+}
+
+static int exit_status(const struct bench *b, const char *at)
+{
+    if (b->latency.count == 0)
+        return cli_fail("no operation succeeded at %s; check that a server listens there and needs "
+                        "no password or TLS",
+                        at);
+    if (!b->gave_up) return EXIT_DONE;
+    return cli_fail("the run ended after %llu of %llu operations, because %s did not reply for %d "
+                    "s; check that the servers are running",
+                    (unsigned long long)b->done, (unsigned long long)b->requests, at,
+                    SILENCE_S_MAX);
 }
 
 /* ---- options ---- */
@@ -590,10 +614,7 @@ int bench_main(int argc, char **argv, const struct bench_protocol *protocol, con
         struct measure m = {0};
         bench_run(b, &m);
         report(b, &m);
-        if (b->latency.count == 0)
-            status = cli_fail("no operation succeeded at %s; check that a server listens there and "
-                              "needs no password or TLS",
-                              at);
+        status = exit_status(b, at);
     }
     bench_end(b);
     return status;

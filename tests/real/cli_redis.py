@@ -142,9 +142,17 @@ def check_against_redis(port):
     case("status fails against a server that is not synod", synod("status", "--at", at).returncode == 1)
 
 
+def check_without_a_server():
+    with socket.socket() as unused:  # bound, so that no server can take the port
+        unused.bind(("127.0.0.1", 0))
+        done = synod("bench", "--at", f"127.0.0.1:{unused.getsockname()[1]}", "--fill")
+    case("a fill ends if no server listens", done.returncode == 1 and "check that a server listens" in done.stderr, done)
+
+
 def main():
     check_usage()
     check_hints()
+    check_without_a_server()
     if not shutil.which("redis-server") or not shutil.which("redis-cli"):
         return 1 if failed else SKIP
     port = free_port()
