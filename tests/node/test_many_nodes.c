@@ -255,3 +255,34 @@ TEST(a_group_moves_more_replicas_than_a_configuration_has_room_for)
     for (uint16_t id = 6; id <= 10; id++) assert_true(paxos_config_member(&row->config, id) >= 0);
     cluster_deinit(&c);
 }
+
+static bool has_member(struct cluster *c, uint32_t group, uint16_t id)
+{
+    return paxos_config_member(&group_of(c->member[0].node, group)->row.config, id) >= 0;
+}
+
+/* Nodes 5 and 6 have two replicas of groups 3 and 4, and one of groups 2 and 5. They die just as
+ * groups 3 and 4 begin to move, and those two moves are as many as the cluster runs at once. */
+TEST(moves_of_groups_without_a_majority_do_not_delay_the_repair_of_others)
+{
+    struct cluster c;
+    start(&c, 9, 9);
+    struct client *k = client_open(&c, 0);
+    assert_true(has_member(&c, 2, 5) && has_member(&c, 5, 6));
+    client_check(k, "SYNOD SET dead-node-timeout-ms 1000", "+OK\r\n");
+    client_check(k, "SYNOD SET moves-max 1", "+OK\r\n");
+    cluster_kill(&c, 4), cluster_kill(&c, 5);
+    client_check(k, "SYNOD GROUP MOVE 3 5 9", "+OK\r\n");
+    client_check(k, "SYNOD GROUP MOVE 4 6 1", "+OK\r\n");
+    cluster_run(&c, 10000);
+    assert_true(has_member(&c, 3, 5) && has_member(&c, 4, 6));
+    assert_false(has_member(&c, 2, 5) || has_member(&c, 5, 6));
+
+    cluster_start(&c, 4);
+    cluster_run(&c, 15000);
+    for (uint32_t g = 0; g < 9; g++) {
+        const struct ring_group *row = &group_of(c.member[0].node, g)->row;
+        assert_true(row->config.count == 3 && !row->target_count && !has_member(&c, g, 6));
+    }
+    cluster_deinit(&c);
+}

@@ -222,6 +222,7 @@ struct plan {
     struct placement_input in;
     struct placement_summary summary;
     uint32_t running_count;
+    uint32_t active_count; /* of those running moves that count towards the limits */
     bool lacks_sizes; /* a group's size is about to be reported, or to change by a split or merge */
     struct zone_table zones;
 };
@@ -290,6 +291,15 @@ static void reserve_room(struct plan *p, uint16_t id, uint64_t bytes)
     if (node) node->room_bytes = node->room_bytes > bytes ? node->room_bytes - bytes : 1;
 }
 
+static bool has_live_majority(const struct node *n, const struct paxos_config *c)
+{
+    int lead = 0;
+    for (const struct paxos_member *m = c->member; m < c->member + c->count; m++)
+        if (m->role != PAXOS_LEARNER) lead += ring_node_is_live(node_row(n, m->node)) ? 1 : -1;
+    return lead > 0;
+}
+
+/* The move of a group without a majority copies nothing, so it must not keep others waiting. */
 static void plan_running(struct plan *p, const struct ring_group *r,
                          const struct placement_group *g)
 {
@@ -303,6 +313,10 @@ static void plan_running(struct plan *p, const struct ring_group *r,
         }
     for (int i = 0; i < r->config.count && r->target_count; i++)
         if (!ring_group_is_target(r, r->config.member[i].node)) m->drop = r->config.member[i].node;
+    if (has_live_majority(p->owner, &r->config))
+        p->active_count++;
+    else
+        *m = (struct placement_move){.group = r->id};
 }
 
 /* Returns true if the report may not describe the group's slots, and a better one can be expected.
@@ -620,11 +634,11 @@ static void request_moves(struct placement_driver *d, struct plan *p, bool hold_
     uint32_t total = per_host * (shares > 2 ? shares : 2);
     struct placement_limits limits = {(uint16_t)(p->running_count + MOVE_CANDIDATES_MAX),
                                       (uint16_t)per_host, d->next_group, may_move, p};
-    if (p->running_count >= total) return;
+    if (p->active_count >= total) return;
     size_t count = placement_first_moves(&p->in, p->target, p->running, p->running_count, limits,
                                          p->scratch, move);
     for (const struct placement_move *m = move; m < move + count; m++) {
-        if (round_is_full(d) || p->running_count + d->pending >= total) return;
+        if (round_is_full(d) || p->active_count + d->pending >= total) return;
         bool holds = hold_optional || refills_disk(d, p, m);
         if ((holds && is_optional(d->node, p, m)) || !may_move(p, m)) continue;
         reserve_room(p, m->add, planned_group(p, m->group)->disk_bytes);
@@ -715,7 +729,7 @@ static struct placement_move relief_for(struct plan *p, const struct placement_n
 static void relieve_full_node(struct placement_driver *d, struct plan *p)
 {
     struct node *n = d->node;
-    if (p->running_count >= n->ring.moves_max) return;
+    if (p->active_count >= n->ring.moves_max) return;
     for (const struct placement_node *from = p->node; from < p->node + p->in.node_count; from++) {
         struct full_disk *f = &d->full[node_position(from->id)];
         if (!f->since || n->now - f->since < RELIEVE_INTERVALS * load_report_interval(n)) continue;
