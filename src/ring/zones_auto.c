@@ -110,7 +110,8 @@ static bool is_provisional(const struct chooser *c, const struct zone_choice_sta
     return !state->had_clients && !c->in->settings->zones.moved_ms;
 }
 
-/* Returns the cheapest zone that has been better than the leaders' zone for long enough, or -1. */
+/* Returns the cheapest zone, if it has been better than the leaders' zone for long enough, or -1.
+ * A move to the second best would make the leaders wait longer for the best. */
 static int better_zone(const struct chooser *c, struct zone_choice_state *state)
 {
     const struct zone *now = zone_find(c->t, bytes_str(c->in->settings->zones.leaders[0]));
@@ -118,14 +119,16 @@ static int better_zone(const struct chooser *c, struct zone_choice_state *state)
     bool may_move =
         c->commands >= COMMANDS_MIN || now_us == COST_NO_LEADER || is_provisional(c, state);
     int best = -1;
+    uint64_t least_us = COST_NO_LEADER;
     for (uint32_t z = 0; z < c->t->count; z++) {
         uint64_t us = c->zone[z].cost_us;
         uint64_t *since = &state->better_since[node_set_next(&c->t->zone[z].nodes, 0)];
         bool better = may_move && 4 * us <= 3 * now_us && us + APART_US < now_us;
         if (lasts(c, since, better, move_after_ms(c)) && (best < 0 || us < c->zone[best].cost_us))
             best = (int)z;
+        if (us < least_us) least_us = us;
     }
-    return best;
+    return best >= 0 && c->zone[best].cost_us <= least_us + JITTER_US ? best : -1;
 }
 
 /* Appends the data zones that `out` does not have yet, the cheapest first. */

@@ -628,6 +628,19 @@ TEST(a_lost_zone_is_replaced_but_a_list_is_never_changed)
     assert_int_not_equal(run(&r, 6 * PERIOD_S, 0, 0, 0), 'c');
 }
 
+/* Regression test (simulator, regions seed 26448678). Zone b reports a period later than zone a. */
+TEST(a_lost_zone_is_replaced_by_the_best_one_and_not_by_the_first)
+{
+    struct regions r;
+    regions_init(&r, 70, 70, 70);
+    assert_int_equal(run(&r, PERIOD_S, 0, 0, 900), 'c');
+    r.in.node[2].reported = r.in.node[3].reported = false;
+    assert_int_equal(run(&r, PERIOD_S, 0, 900, 0), 'c');
+    r.in.node[2].reported = true;
+    assert_int_equal(run(&r, 6 * PERIOD_S, 0, 900, 0), 'b');
+    assert_int_equal(r.changes, 2);
+}
+
 /* ---- encoding ---- */
 
 TEST(the_settings_and_the_round_trip_times_survive_encoding)
