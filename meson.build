@@ -2,8 +2,7 @@ project('synod', ['c', 'cpp'],
   version: '1.0.0-rc.1',
   license: 'Apache-2.0',
   meson_version: '>=1.0',
-  default_options: ['c_std=gnu2x', 'warning_level=2', 'buildtype=release',
-                    'b_ndebug=false', 'debug=true'])
+  default_options: ['warning_level=2', 'buildtype=release', 'b_ndebug=false', 'debug=true'])
 
 cc = meson.get_compiler('c')
 add_project_arguments(cc.get_supported_arguments(
@@ -13,8 +12,9 @@ add_project_arguments(cc.get_supported_arguments(
 # Meson compiles static libraries with -fPIC, under which gcc inlines no public function.
 add_project_arguments('-fno-semantic-interposition', language: 'c')
 add_project_arguments('-D_GNU_SOURCE', '-DSYNOD_VERSION="@0@"'.format(meson.project_version()), language: 'c')
-# C23 and C++23 have their draft names, which Debian 12's compilers know too. Its Meson lacks C++23.
-add_project_arguments('-std=gnu++2b', '-Wshadow', '-Wno-unused-parameter', '-fno-omit-frame-pointer', language: 'cpp')
+# The standards are arguments, because Debian 12's Meson knows neither C23 nor C++23 as an option.
+add_project_arguments('-std=gnu23', language: 'c')
+add_project_arguments('-std=gnu++23', '-Wshadow', '-Wno-unused-parameter', '-fno-omit-frame-pointer', language: 'cpp')
 
 # Nodes on different processors must compute the same results. Unlike x86-64, arm64 has an unsigned
 # char and fuses multiplications with additions by default.
