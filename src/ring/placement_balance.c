@@ -20,7 +20,7 @@
 /* A step with a smaller gain is not worth copying a replica. */
 #define GAIN_MIN (SHARES_FILL_ONE / 1024)
 /* An exchange may copy at most this many times the weight that it shifts. Otherwise two groups of
- * nearly equal size would swap nodes whenever one outgrows the other (seed 70413). */
+ * nearly equal size would swap nodes whenever one outgrows the other. */
 #define EXCHANGE_COPY_FACTOR_MAX 8
 /* Any step may copy at most this many times the weight by which it improves the balance. */
 #define GAIN_COPY_FACTOR_MAX 8

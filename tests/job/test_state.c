@@ -233,8 +233,7 @@ TEST(a_job_fails_when_no_node_has_its_snapshot_any_more)
     assert_non_null(strstr(r.job.error, "snapshot"));
 }
 
-/* Regression test for a bug that the simulator found (seed 122). If the last node with a task's
- * data never returned, the job waited for it until the job's time limit, an hour later. */
+/* If the last node with a task's data never returns, the job must not wait until its time limit. */
 TEST(a_job_fails_after_a_timeout_if_all_nodes_with_its_snapshot_are_down)
 {
     struct rig r;

@@ -393,7 +393,7 @@ static void fake_coordinator_free(struct backup_coordinator *c)
 }
 
 /* Group 2 is archived up to its SEAL. The MERGE is in group 1's log, which no node can upload for a
- * minute, or whose upload takes that long (seed 26428449). */
+ * minute, or whose upload takes that long. */
 TEST(a_merge_that_waits_for_the_store_is_not_taken_for_a_lost_log)
 {
     const struct log_cursor cursors[] = {{0, 100, 1, {.position = 10}, 1000},
@@ -1871,7 +1871,7 @@ TEST(a_node_with_another_master_key_or_none_is_reported_and_uploads_nothing, CI)
     }
 }
 
-/* Seed 26416405. One of the two positions wins the election while the held leader is away. */
+/* One of the two positions wins the election while the held leader is away. */
 TEST(a_coordinator_without_the_key_keeps_the_hold_of_another_leader, CI)
 {
     for (int i = 0; i < 2; i++) {

@@ -170,7 +170,6 @@ TEST(a_catch_up_waits_for_flushes_and_receives_each_entry_once, CI)
     cluster_deinit(&f.c);
 }
 
-/* Regression test (simulator, network seed 25070376). */
 TEST(a_former_leader_catches_up_although_its_empty_memtable_exceeds_the_limit)
 {
     struct fixture f;

@@ -83,7 +83,7 @@ TEST(a_clone_of_a_running_node_never_interrupts_its_connections)
     cluster_deinit(&c);
 }
 
-/* Seed 26425836. A restarted original would never answer the old dial. */
+/* A restarted original would never answer the old dial. */
 TEST(a_clone_that_keeps_restarting_does_not_prolong_an_unanswered_dial, CI)
 {
     struct cluster c;
@@ -163,7 +163,6 @@ TEST(a_disk_takes_its_address_back_after_a_boot_without_the_volume)
     take_address_back(false);
 }
 
-/* Seed 26417419. */
 TEST(a_returned_disk_is_dialled_again_if_its_first_connection_breaks, CI)
 {
     take_address_back(true);

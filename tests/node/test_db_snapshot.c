@@ -37,8 +37,8 @@ TEST(a_snapshot_is_unchanged_by_later_writes_on_every_replica)
     cluster_deinit(&c);
 }
 
-/* Regression test (simulator seed 20340): a leader evaluated expiry in a snapshot at the time of
- * its next batch, which is later than the snapshot's time. */
+/* A leader must not evaluate expiry in a snapshot at the time of its next batch, which is later
+ * than the snapshot's time. */
 TEST(all_replicas_agree_on_the_expired_keys_of_a_snapshot)
 {
     struct cluster c;
@@ -580,7 +580,7 @@ TEST(a_restarted_node_reports_that_it_has_lost_a_snapshot)
     cluster_deinit(&c);
 }
 
-/* Regression test (simulator seed 300077): each retry of a client that timed out left a snapshot
+/* Otherwise each retry of a client that timed out would leave a snapshot
  * behind for an hour. */
 TEST(no_snapshot_is_created_for_a_client_that_has_disconnected)
 {
@@ -649,7 +649,7 @@ TEST(no_read_bypasses_a_transaction_that_has_validated_its_read_only_groups)
     cluster_deinit(&c);
 }
 
-/* Seed 26425579: between distant regions, one snapshot after another aborted each retry. */
+/* Between distant regions, one snapshot after another could otherwise abort each retry. */
 TEST(a_snapshot_waits_for_a_transaction_that_is_older_than_the_previous_one)
 {
     struct cluster c;

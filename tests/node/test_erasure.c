@@ -433,7 +433,7 @@ static int delete_set_aside(void *ctx, int64_t age_min_s)
     return age_min_s > 0;
 }
 
-/* Seed 26432495. A hole is bounded by keys of the damaged file, and may hide deleted rows. */
+/* A hole is bounded by keys of the damaged file, and may hide deleted rows. */
 TEST(a_hole_that_appears_after_the_logs_are_clean_holds_the_time_back)
 {
     struct fixture t;

@@ -304,7 +304,6 @@ TEST(a_locked_key_is_evicted_only_after_its_transaction)
     cluster_deinit(&c);
 }
 
-/* Regression test (simulator, general seed 26310147). */
 TEST(a_write_that_waits_for_eviction_does_not_block_the_transaction_that_holds_the_last_key)
 {
     struct cluster c;

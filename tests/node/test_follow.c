@@ -425,7 +425,6 @@ TEST(a_migration_replays_idempotent_stream_entries_with_their_ids)
     tear_down(&f);
 }
 
-/* Regression test (simulator, clocks seed 26310680). */
 TEST(a_change_of_the_mode_fails_within_one_deadline)
 {
     struct cluster c;

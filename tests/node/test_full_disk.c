@@ -228,7 +228,7 @@ TEST(new_nodes_end_an_outage_of_full_disks_even_if_a_split_is_waiting, CI)
     }
 }
 
-/* Regression test (simulator, seed 26309548). The others learn of it only afterwards. */
+/* The others learn of it only afterwards. */
 TEST(a_node_that_was_full_for_a_moment_still_receives_replicas, CI)
 {
     struct cluster c;
@@ -666,7 +666,6 @@ TEST(deletes_fail_with_oom_once_they_have_filled_memtables_that_cannot_be_flushe
     cluster_deinit(&c);
 }
 
-/* Regression test (simulator, seed 26407598). */
 TEST(a_node_that_has_caught_up_on_a_full_disk_accepts_deletes, CI)
 {
     struct cluster c;

@@ -853,7 +853,7 @@ TEST(a_new_owner_reads_the_same_snapshot_as_the_first, CI)
     for (uint64_t ms = 0; ms <= 200; ms += ms < 40 ? 2 : 20) crash_while_sizes_change(ms);
 }
 
-/* Regression test (simulator, elastic seed 5021). The snapshot's row expires before there is a new
+/* The snapshot's row expires before there is a new
  * owner, while nodes may still have its state pinned. Returns true if the job succeeded. */
 static bool crash_while_snapshot_expires(uint64_t ms)
 {
@@ -925,7 +925,6 @@ TEST(a_new_owner_does_not_wait_again_for_a_dead_node)
     cluster_deinit(&c);
 }
 
-/* Regression test (simulator seed 26307082). */
 TEST(a_snapshot_serves_jobs_and_readers_after_all_replicas_have_moved)
 {
     struct cluster c;

@@ -603,7 +603,6 @@ TEST(transactions_over_all_groups_commit_between_repeated_splits)
 
 /* ---- blocking pops ---- */
 
-/* Regression test (simulator seed 40925). */
 TEST(a_pop_that_arrives_while_a_transaction_pushes_does_not_overtake_a_blocked_client)
 {
     struct cluster c;

@@ -234,7 +234,7 @@ static void expect_no_error(void *ctx, struct parsed_reply got)
     assert_int_not_equal(got.type, '-');
 }
 
-/* Regression test (simulator, reshape seed 25080149). A merge may need such a move. */
+/* A merge may need such a move. */
 TEST(a_group_moves_more_replicas_than_a_configuration_has_room_for)
 {
     struct cluster c;

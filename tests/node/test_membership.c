@@ -156,7 +156,7 @@ TEST(a_node_that_lost_its_cluster_map_fetches_it_again)
 }
 
 /* All peers that the node knew are down when it restarts. A node that joined in the meantime
- * connects to it (simulator seed 17000790). */
+ * connects to it. */
 TEST(the_cluster_map_can_be_learned_from_an_unknown_node)
 {
     struct cluster c;
@@ -184,7 +184,6 @@ static void expect_no_error(void *ctx, struct parsed_reply got)
     assert_int_not_equal(got.type, '-');
 }
 
-/* Regression test (simulator, lanes seed 25070074). */
 TEST(a_move_does_not_give_up_the_last_data_replica_while_that_seems_dead)
 {
     struct cluster c;

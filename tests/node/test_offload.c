@@ -222,7 +222,6 @@ TEST(an_offloaded_write_that_loses_its_locks_is_restarted, CI)
     cluster_deinit(&c);
 }
 
-/* Regression test (simulator, general seed 26310154). */
 TEST(an_offloaded_write_that_loses_its_locks_stays_older_than_later_transactions)
 {
     struct cluster c;

@@ -190,7 +190,6 @@ TEST(messages_keep_their_order_for_a_client_that_subscribes_while_they_wait)
     cluster_deinit(&c);
 }
 
-/* Regression test (simulator, replace seed 26309144). */
 TEST(a_publish_of_a_killed_connection_does_not_overtake_an_earlier_script)
 {
     for (uint32_t node = 0; node < 3; node++) {

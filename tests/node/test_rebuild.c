@@ -347,7 +347,7 @@ TEST(a_node_starts_although_its_store_cannot_read_the_cluster_map)
     cluster_deinit(&c);
 }
 
-/* Regression test (simulator seed 200168): all members that the replica knows are replaced while it
+/* All members that the replica knows are replaced while it
  * waits. */
 TEST(a_damaged_replica_is_rebuilt_from_members_that_it_does_not_know, CI)
 {
@@ -646,8 +646,8 @@ TEST(a_rebuild_without_a_source_is_cancelled)
     cluster_deinit(&c);
 }
 
-/* Regression test (simulator seed 300645): the target's transfer slots were taken by snapshots that
- * the sender had forgotten, and the sender's by snapshots for which the target had no slot. */
+/* The target's transfer slots are taken by snapshots that the sender has forgotten, and the
+ * sender's by snapshots for which the target has no slot. */
 TEST(sender_and_target_of_snapshots_do_not_wait_for_each_other, CI)
 {
     struct cluster c;

@@ -190,7 +190,7 @@ TEST(damage_on_all_replicas_is_repaired_while_a_clear_cannot_be_flushed)
     cluster_deinit(&c);
 }
 
-/* Seed 26421382. The hole cannot be filled until the second damage has been removed. */
+/* The hole cannot be filled until the second damage has been removed. */
 TEST(a_hole_that_waits_for_a_flush_does_not_block_the_repair_of_later_keys, CI)
 {
     struct cluster c;
@@ -230,7 +230,6 @@ TEST(writes_to_the_damaged_keys_do_not_postpone_the_repair)
     cluster_deinit(&c);
 }
 
-/* Seed 26421880. */
 TEST(a_node_that_cannot_flush_its_full_memtables_does_not_wait_for_an_absent_voter, CI)
 {
     struct cluster c;
@@ -247,7 +246,6 @@ TEST(a_node_that_cannot_flush_its_full_memtables_does_not_wait_for_an_absent_vot
     cluster_deinit(&c);
 }
 
-/* Seed 26415174. */
 TEST(a_repair_does_not_wait_for_a_voter_that_has_long_been_absent)
 {
     struct cluster c;
@@ -328,7 +326,7 @@ TEST(a_split_does_not_get_the_last_copy_of_a_key_removed, CI)
     cluster_deinit(&c);
 }
 
-/* Seed 2000 of the mode bloom. The other copy is in the child, or in a parent that is stuck too. */
+/* The other copy is in the child, or in a parent that is stuck too. */
 TEST(a_split_that_cannot_be_flushed_does_not_delay_a_repair, CI)
 {
     for (uint32_t stuck = 1; stuck <= 3; stuck += 2) {
@@ -685,7 +683,7 @@ TEST(a_partial_replica_keeps_the_log_for_an_absent_voter_even_if_its_disk_fills_
     expect_recovery(&c, r, "$1\r\n2\r\n");
 }
 
-/* Seed 26435919. The absent voter gets the upper group only by replaying the split. */
+/* The absent voter gets the upper group only by replaying the split. */
 TEST(a_complete_half_of_a_partial_replica_keeps_the_log_for_an_absent_voter)
 {
     struct cluster c;

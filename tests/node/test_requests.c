@@ -1371,7 +1371,7 @@ TEST(the_staged_pieces_of_an_unfinished_command_are_deleted, CI)
 }
 
 /* A write exceeds the memtable limit, so later writes wait for the flush and for nothing else.
- * Regression test (simulator seed 201371): only the next log entry ended the wait. */
+ * The wait must end without a further log entry. */
 TEST(writes_resume_once_the_full_memtables_are_flushed)
 {
     struct cluster c;

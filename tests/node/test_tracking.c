@@ -149,7 +149,6 @@ TEST(a_partition_flushes_client_caches_and_does_not_block_writers)
     cluster_deinit(&c);
 }
 
-/* Regression test (simulator, seed 25080034). */
 TEST(client_caches_are_flushed_while_a_node_that_counts_as_dead_may_lead_a_group)
 {
     struct cluster c;

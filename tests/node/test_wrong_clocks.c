@@ -208,7 +208,7 @@ TEST(a_restarted_node_does_not_lead_by_its_own_clock)
     cluster_deinit(&c);
 }
 
-/* Seed 102: a reply that is 200 ms late cannot show an error of 150 ms. */
+/* A reply that is 200 ms late cannot show an error of 150 ms. */
 TEST(a_clock_is_measured_again_after_a_late_first_reply)
 {
     struct cluster c;
@@ -224,7 +224,7 @@ TEST(a_clock_is_measured_again_after_a_late_first_reply)
     cluster_deinit(&c);
 }
 
-/* Seed 48: the middle of such a reading is ahead by half of the delay. */
+/* The middle of such a reading is ahead by half of the delay. */
 TEST(a_late_first_reply_does_not_move_a_corrected_time_ahead)
 {
     struct cluster c;

@@ -427,7 +427,7 @@ TEST(a_removed_leader_notifies_all_members_and_steps_down)
 
 /* The only voter that knows the configuration is unreachable, and the other voter sends no
  * requests. The witness, which cannot lead, sends reminders to that voter with back-off until the
- * group has a leader (seed 11000006). */
+ * group has a leader. */
 TEST(a_witness_without_a_leader_sends_reminders_to_the_voters)
 {
     NODE(n, .id = 3, .config = 'a');
@@ -771,7 +771,7 @@ TEST(a_replica_installing_a_snapshot_accepts_and_promises_but_chooses_nothing)
     assert_int_equal(paxos_chosen(&n.px), 0);
     /* The replica does not report a gap among chosen entries, because the snapshot will fill it. It
      * must report a gap above them, because a leader sends a snapshot only after its own barrier is
-     * chosen (found by simulator seed 1055 with 16-byte chunks). */
+     * chosen. */
     node_recv(&n, ACCEPT(.from = 2, .ballot = B(1, 2), .position = 5, .chosen = 5));
     EXPECT_TRACE(&n, "send 3->2 accepted b=1.2 at=3\n");
     node_recv(&n, ACCEPT(.from = 2, .ballot = B(1, 2), .position = 5, .chosen = 3));

@@ -239,7 +239,7 @@ TEST(a_prevote_changes_nothing_and_is_rejected_while_the_leader_has_a_lease)
 
 /* A replica that has released its latest ballot does not lead at any earlier ballot either, even
  * though its node still sends heartbeats. That must also free an acceptor that promised an earlier
- * ballot and never saw the later one (seed 6000446). */
+ * ballot and never saw the later one. */
 TEST(releasing_a_ballot_also_releases_the_earlier_ballots_of_its_replica)
 {
     NODE(n, .id = 1, .replicas = 3);
@@ -1185,7 +1185,7 @@ TEST(random_messages_never_break_an_invariant)
     }
 }
 
-/* A replica that waits for a snapshot sends RESIGNED repeatedly (seed 300345). */
+/* A replica that waits for a snapshot sends RESIGNED repeatedly. */
 TEST(repeated_resigned_messages_do_not_postpone_a_campaign)
 {
     NODE(n, .id = 3, .replicas = 3);

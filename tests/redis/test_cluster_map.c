@@ -406,7 +406,7 @@ TEST(a_split_allocates_a_group_id_and_moves_the_slots_when_it_completes)
     assert_int_equal(group_of(&w, 2).slot_hi, 16384);
     assert_int_equal(group_of(&w, 2).state, RING_GROUP_SERVING);
     /* The child starts with its parent's members. Position 0 marks them as a guess, so that no
-     * replica is removed because of them (seed 501561). */
+     * replica is removed because of them. */
     assert_int_equal(group_of(&w, 2).config.count, group_of(&w, 1).config.count);
     assert_int_equal(group_of(&w, 2).config_position, 0);
     EXPECT_RUN(&w, "synod map born 1 9000", "OK");

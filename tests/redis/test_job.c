@@ -640,7 +640,6 @@ static void expect_orphans(struct world *w, const uint64_t *snapshot_id, uint32_
     expect_orphans(w, (const uint64_t[]){__VA_ARGS__},                                             \
                    sizeof((const uint64_t[]){__VA_ARGS__}) / sizeof(uint64_t))
 
-/* Found by the simulator (seeds 10 and 53). */
 TEST(a_snapshot_that_its_job_no_longer_needs_is_an_orphan)
 {
     WORLD(w);

@@ -637,7 +637,6 @@ TEST(a_voter_on_a_down_node_counts_for_its_zone)
     free(w);
 }
 
-/* Seed 26416740. */
 TEST(a_held_leader_is_not_the_surplus_voter)
 {
     for (uint16_t held = 1; held <= 4; held++) {
@@ -750,8 +749,7 @@ TEST(two_nodes_exchange_replicas_if_no_single_move_helps)
     free(w);
 }
 
-/* Regression test for seed 70413: each written key changed which of two groups was larger, and both
- * groups moved each time. */
+/* Each written key may change which of two groups is larger, which must not move both. */
 TEST(groups_of_nearly_equal_size_are_not_exchanged)
 {
     struct world *w = world_new(2, 2, 1);

@@ -628,7 +628,7 @@ TEST(a_lost_zone_is_replaced_but_a_list_is_never_changed)
     assert_int_not_equal(run(&r, 6 * PERIOD_S, 0, 0, 0), 'c');
 }
 
-/* Regression test (simulator, regions seed 26448678). Zone b reports a period later than zone a. */
+/* Zone b reports a period later than zone a. */
 TEST(a_lost_zone_is_replaced_by_the_best_one_and_not_by_the_first)
 {
     struct regions r;

@@ -582,9 +582,9 @@ static uint32_t measure_imbalance(const struct sim *s)
 }
 
 /* Splits and merges run one after the other, so a new maximum or minimum of groups is progress. The
- * rows that repairs must still fetch count as work, because a round trip may carry only 300 bytes
- * (seed 26417652). So does an imbalance, which may need 80 moves (seed 26431502). A cluster that
- * splits and merges, fetches rows or moves replicas in a circle reaches no new minimum. */
+ * rows that repairs must still fetch count as work, because a round trip may carry only 300 bytes.
+ * So does an imbalance, which may need 80 moves. A cluster that splits and merges, fetches rows or
+ * moves replicas in a circle reaches no new minimum. */
 static bool has_converged(struct sim *s, char *missing, size_t size)
 {
     uint64_t groups = count_groups(s);

@@ -609,7 +609,7 @@ static bool is_participating(const struct node *n, int i)
  * The map binds each node id to a disk permanently, so all initial nodes must participate first. A
  * disk that has connected but does not participate yet may still be rejected by a majority that
  * knows an earlier disk (bootstrap_if_ready). Even if it is accepted, it may need an initial node
- * that the map could remove in the meantime (seed 13000812). After an unsafe recovery
+ * that the map could remove in the meantime. After an unsafe recovery
  * (unsafe_recovery.c) the operator has declared the other nodes lost, so there is no wait. Nor is
  * there one with --seeds, where the disks were fixed before any node participated. */
 static bool propose_first_map(struct node *n)

@@ -136,8 +136,7 @@ static void run_merge(void *ctx, struct view *v)
     view_merge(v, g->row.merge_id, group_of(g->node, g->row.merge_id)->shard->sealed);
 }
 
-/* A replica that is being dropped is not usable, even if the engine still has its record (seed
- * 6000806). */
+/* A replica that is being dropped is not usable, even if the engine still has its record. */
 static bool has_usable_replica(const struct group *g)
 {
     return g && g->px && g->shard && !g->transfer.installing &&
@@ -152,7 +151,7 @@ static bool has_sealed_replica(struct group *g, uint32_t right, uint64_t sealed)
 }
 
 /* Returns true if this node held the very replica that was sealed and has since written its
- * tombstone. Unlike the in-memory state, this evidence survives a restart (seed 610246). */
+ * tombstone. Unlike the in-memory state, this evidence survives a restart. */
 static bool neighbour_has_tombstone(const struct group *g)
 {
     const struct group *right = group_find(g->node, g->row.merge_id);
@@ -165,7 +164,7 @@ static bool neighbour_has_tombstone(const struct group *g)
 /* An applied entry is chosen, so any replica that has applied the merge may report it. Followers
  * must do so, because the leader may be unable to serve until a member has dropped the other
  * group's replica. On a follower, having more slots than the map shows proves nothing, because the
- * follower may not have applied a split yet (seed 8000583). */
+ * follower may not have applied a split yet. */
 bool merge_report(struct group *g)
 {
     bool done = g->slot_hi > g->row.slot_hi &&

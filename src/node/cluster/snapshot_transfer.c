@@ -393,7 +393,7 @@ static void on_receiver_stalled(struct peer *p, struct sending *s, const struct 
 {
     if (s) s->progress_at = p->node->now;
     if (s && !s->reading)
-        send_begin(s); /* a chunk or an acknowledgement was lost (seed 90133) */
+        send_begin(s); /* a chunk or an acknowledgement was lost */
     else
         send_status(p->node, p->id, w->group, w->id, s ? WIRE_SNAP_CONTINUE : WIRE_SNAP_REFUSED);
 }

@@ -163,8 +163,7 @@ struct slot_range slot_range_at(const struct node *n, uint16_t lo, uint16_t end)
     return range;
 }
 
-/* A replica that has more slots than the map without a merge has not yet applied a split (seed
- * 40000870). */
+/* A replica that has more slots than the map without a merge has not yet applied a split. */
 bool group_is_ahead_of_map(const struct group *g)
 {
     if (!g->shard || g->lifecycle.dropping || ring_is_merged_away(&g->row)) return false;

@@ -285,7 +285,7 @@ void group_emit(void *ctx, const struct paxos_effect *fx)
     case PAXOS_FX_DROPPED: group_term_end(g); break;
     case PAXOS_FX_SERVING:
         if (g->rebuild.suspect != REPLICA_LOST)
-            group_term_begin(g); /* a lost replica resigns shortly (seed 4002375) */
+            group_term_begin(g); /* a lost replica resigns shortly */
         break;
     case PAXOS_FX_READ_READY:
         if (g->leading && fx->seq > g->leadership.read_confirmed)

@@ -223,7 +223,7 @@ bool group_member_is_reachable(const struct group *g, uint16_t node)
 }
 
 /* A dead node that is reachable again counts as alive before the map shows it, because it will be
- * needed shortly (seed 50000014). */
+ * needed shortly. */
 bool group_member_is_gone(const struct group *g, uint16_t node)
 {
     uint8_t state = node_row(g->node, node)->state;

@@ -218,7 +218,7 @@ static uint64_t wanted_by(struct group *g, const struct group_peer *gp)
  * recovery needs.
  *
  * Entries that no majority has yet must stay: one may be a membership change, and a future leader
- * under that membership can learn it only from this log (seed 15000521). So must those after a
+ * under that membership can learn it only from this log. So must those after a
  * snapshot that this replica sends, or the receiver could need one snapshot after another.
  *
  * A group with a witness keeps the entries for all members. A majority may consist of one data

@@ -278,7 +278,7 @@ static bool lock_may_run(struct group *g, const struct command *cmd, const struc
     if (lock.page.traits & PAGE_QUERIES) before_search(g, lock.start);
     if (is_paused(g, lock.start, lock.page.traits & PAGE_QUERIES) &&
         !locks_find(&g->locks, lock.id))
-        return false; /* (seed 35000739) */
+        return false;
     if (is_delayed(g, &lock, claim)) return false;
     if (lock.only_reads) mark_slow_writers(g, &lock);
     observe_ages(g);

@@ -7,7 +7,7 @@
  * transaction may have been reported as committed while the pinned state lacks its writes but
  * contains later ones. So the read restarts if a transaction that is prepared in the pinned state
  * has locked its keys. The leader's lock table cannot decide this, because it also reflects writes
- * that are not yet applied (seed 70000044).
+ * that are not yet applied.
  *
  * A read runs at the time at which it was offloaded, but its state may contain later writes. Those
  * may follow a command that found data expired and could not delete it. The read restarts if it

@@ -18,7 +18,7 @@
  *
  * Every reply that results from running the request is stored, including errors and nil. Otherwise
  * a delayed copy of the request could take effect after the client had learned that it failed. For
- * example, the copy of an EXEC may carry a later WATCH (found by simulator seed 74000147). */
+ * example, the copy of an EXEC may carry a later WATCH. */
 #ifndef SYNOD_REDIS_COMMAND_IDEMPOTENCY_H
 #define SYNOD_REDIS_COMMAND_IDEMPOTENCY_H
 

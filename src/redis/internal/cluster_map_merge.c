@@ -152,8 +152,7 @@ void map_open(struct view *v, const struct cmd_args *a, struct reply *out)
 }
 
 /* MAP MERGED id right: the group has taken over the slots of its neighbour `right`. The report may
- * be repeated, so it counts only while `right` is the group being absorbed (found by simulator seed
- * 6002302). */
+ * be repeated, so it counts only while `right` is the group being absorbed. */
 void map_merged(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct map_change c;

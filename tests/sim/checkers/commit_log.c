@@ -94,10 +94,9 @@ void commit_log_observe_clock(struct sim *s, uint32_t host)
     int64_t ahead_ms = n->wall_ms - commit_log_true_ms(s);
     int64_t shift_ms = groups_ahead_ms(s) - ahead_ms;
     if (shift_ms > VIEW_TIME_AHEAD_MS_MAX && shift_ms > l->shift_ms) l->shift_ms = shift_ms;
-    /* The clock may have been corrected after the timestamp was issued (seed 25060322). */
+    /* The clock may have been corrected after the timestamp was issued. */
     int64_t before_ms = l->was_ahead_ms[host];
-    /* During a pause before that, it has drifted (seed 25301025), and its correction has shrunk
-     * (seed 1428). */
+    /* During a pause before that, it has drifted, and its correction has shrunk. */
     int64_t boot_ms = (int64_t)(n->now / MS);
     if (l->observed_start[host] == s->member[host].start_count &&
         !clock_is_in_doubt(&l->was_clock[host], boot_ms)) {

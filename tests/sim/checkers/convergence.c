@@ -97,7 +97,7 @@ static bool config_tolerates_loss(const struct sim *s, uint32_t group, const str
 }
 
 /* Stores in `out` the configuration that the member's replica would continue from: its current one
- * if the node is running, or else the one on its disk (found by seed 43000378). Returns false if
+ * if the node is running, or else the one on its disk. Returns false if
  * there is none. */
 static bool effective_config(const struct member *m, uint32_t group,
                              const struct paxos_config *newest, struct paxos_config *out)
@@ -159,7 +159,7 @@ void member_limit_corruption(struct member *m)
 /* No data may be lost before bootstrap completes, because bootstrap needs every initial node.
  * Afterwards, each of the member's groups must have at least three voters and no other lost member.
  * This must hold for the newest configuration and for every configuration that a replica still
- * uses, because the lost node may be the only one that has the newest (found by seed 3200272). */
+ * uses, because the lost node may be the only one that has the newest. */
 bool members_may_lose(struct sim *s, const struct member *m)
 {
     struct paxos_config at;

@@ -258,8 +258,8 @@ static void probe_end(struct progress *p, struct probe *probe)
     probe->next_at = world_now(p->s->w) + PROBE_INTERVAL;
 }
 
-/* An election may wait for a snapshot, and the configured rate can make that take any time (seed
- * 26432690). An operator would lift the limit. */
+/* An election may wait for a snapshot, and the configured rate can make that take any time. An
+ * operator would lift the limit. */
 static void lift_snapshot_rates(struct sim *s, struct node_set hosts)
 {
     HOST_SET_FOR_EACH (i, &hosts) node_limit_snapshots(s->member[i].node, 0);

@@ -72,7 +72,7 @@ static bool is_reshaping(const struct node *n)
 }
 
 /* Returns true if the host's replica lacks more log than its preallocated space can take. It then
- * counts as down (docs/reference/limits.md, seed 26435912). */
+ * counts as down (docs/reference/limits.md). */
 static bool cannot_catch_up(const struct full_disks *f, uint32_t host)
 {
     struct sim *s = f->pool.s;

@@ -206,7 +206,7 @@ bool job_workload_is_clean(struct job_workload *k, char *missing, size_t size)
         snprintf(missing, size,
                  "node %u still has %u job rows, %u task attempts and %u bytes of job output",
                  i + 1, left.rows, left.attempts, (unsigned)left.bytes);
-        /* A delayed SUBMIT may have arrived after the cleanup (seed 100328), so repeat the
+        /* A delayed SUBMIT may have arrived after the cleanup, so repeat the
          * cleanup. */
         if (k->any_submit_unresolved) {
             k->cleaned = false;

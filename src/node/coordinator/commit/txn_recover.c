@@ -243,7 +243,7 @@ static void on_decision_confirmed(void *ctx, struct parsed_reply result)
 }
 
 /* The decision in this leader's memory may never be chosen (G6), so the leader confirms it with the
- * same linearizable query that other groups use (seed 31000111). */
+ * same linearizable query that other groups use. */
 static void recover_decided(struct group *g, struct lock_owner *o)
 {
     struct txn_recovery *e = recovery_new(g, o->id);

@@ -210,7 +210,7 @@ bool transaction_lock_others(struct transaction *t)
     if (!t->stall.locks_first) return false;
     t->stall.locks_first = false;
     /* It may have queued for most of its time. If it could not lock and validate now, it would only
-     * delay the next in the queue, and none of them would ever commit (seed 26425579). */
+     * delay the next in the queue, and none of them would ever commit. */
     if (t->stall.count && t->r)
         transaction_extend_deadline(t,
                                     node_txn_allowance(t->node) + node_cluster_allowance(t->node));

@@ -28,7 +28,7 @@
  * first has also taken effect everywhere. */
 #define BARRIERS 2
 /* A step that changes the role must outlast the clients' older transactions. After a timeout, it
- * would be the youngest again (seed 502). */
+ * would be the youngest again. */
 #define ROLE_STEP_TIMEOUT (3 * DEADLINE_BUDGET_NS)
 /* The feeds of a paused primary can still create their streams. This is 2^24 log positions. */
 #define OBJID_MARGIN (1ull << 40)
