@@ -1,5 +1,5 @@
 // The connections of a Client, and the rules for retrying a request on them. ioredis never
-// reconnects (findings/ioredis-reconnect-forgets-watch.sh) or resends on these connections.
+// reconnects (tests/assumptions/ioredis-reconnect-forgets-watch.sh) or resends on these connections.
 "use strict";
 const { randomUUID } = require("node:crypto");
 const { setTimeout: sleep } = require("node:timers/promises");
@@ -148,7 +148,7 @@ class Connection {
       connectTimeout: CONNECT_TIMEOUT_MS, disconnectTimeout: 0, keepAlive: 15000,
     }).on("error", (error) => this.close(error));
     // With ioredis's own handshake, a rejected SELECT would leave the connection in database 0
-    // (findings/ioredis-rejected-select-writes-to-db0.sh).
+    // (tests/assumptions/ioredis-rejected-select-writes-to-db0.sh).
     this.ready = this.#redis.connect().then(async () => {
       await this.sendAll(handshake);
       // If MULTI were denied later, the commands behind it would run one by one.

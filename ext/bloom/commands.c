@@ -69,7 +69,8 @@ static bool parse_rate(struct bytes text, double *rate)
 }
 
 /* Returns the position of an option of BF.RESERVE, or 0. As RedisBloom does, synod ignores unknown
- * words, but it never takes the key for an option (findings/redisbloom-key-name-is-option.sh). */
+ * words, but it never takes the key for an option
+ * (tests/assumptions/redisbloom-key-name-is-option.sh). */
 static uint32_t find_option(const struct cmd_args *a, const char *name)
 {
     for (uint32_t i = 4; i < a->count; i++)

@@ -43,7 +43,8 @@ static bool copy_number(json_t *to, const json_t *from, const char *name, size_t
            !json_object_set_new(to, name, json_stringn((const char *)text.data, text.size));
 }
 
-/* Restores the leading zeros that some issuers omit (findings/pyjwt-shortens-ec-coordinates.sh). */
+/* Restores the leading zeros that some issuers omit
+ * (tests/assumptions/pyjwt-shortens-ec-coordinates.sh). */
 static bool copy_coordinate(json_t *to, const json_t *from, const char *name)
 {
     const char *curve = token_string(from, "crv");
@@ -132,7 +133,7 @@ static bool has_signed(const cjose_jwk_t *key, const struct token *t)
     cjose_jws_t *jws = cjose_jws_import((const char *)t->text.data, t->text.size, NULL);
     bool has = jws && cjose_jws_verify(jws, key, NULL);
     cjose_jws_release(jws);
-    ERR_clear_error(); /* findings/cjose-leaves-openssl-errors.sh */
+    ERR_clear_error(); /* tests/assumptions/cjose-leaves-openssl-errors.sh */
     return has;
 }
 

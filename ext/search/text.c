@@ -146,7 +146,7 @@ struct bytes text_stem(struct text_stemmer *t, const char *language, struct byte
     }
     const sb_symbol *stem = sb_stemmer_stem(t->snowball, word.data, (int)word.size);
     ASSERT(stem);
-    /* Some words have an empty stem (findings/snowball-empty-stems.sh). */
+    /* Some words have an empty stem (tests/assumptions/snowball-empty-stems.sh). */
     size_t size = (size_t)sb_stemmer_length(t->snowball);
     return size ? bytes_of(stem, size) : word;
 }

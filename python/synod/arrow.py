@@ -228,7 +228,7 @@ class Table(ds.FileSystemDataset):
 
         def frames(columns, predicate, limit, _batch_size):
             for batch in first_rows(self.scanner(columns).to_batches(), limit):
-                # A batch without columns would lose its rows (findings/polars-batch-without-columns.sh).
+                # A batch without columns would lose its rows (tests/assumptions/polars-batch-without-columns.sh).
                 frame = polars.from_arrow(pa.Table.from_batches([batch]))
                 yield frame if predicate is None else frame.filter(predicate)
         return register_io_source(frames, schema=polars.from_arrow(self.schema.empty_table()).schema)
@@ -252,7 +252,7 @@ def pandas_type(kind):
     """Returns the dtype for an Arrow type, or None for pandas's default.
 
     NumPy's integers become floats beside a null, which rounds them. Arrow's dtypes compute
-    differently (findings/pandas-arrow-integers-truncate.sh), so they only replace Python objects.
+    differently (tests/assumptions/pandas-arrow-integers-truncate.sh), so they only replace Python objects.
     """
     import pandas
     if is_masked(kind):
@@ -290,7 +290,7 @@ def columns_with_filter(schema, columns, expression):
 
 class Scanner:
     """Chosen columns and rows of a Table. pyarrow's own Scanner would read ahead without a bound
-    (findings/pyarrow-scanner-drains-its-source.sh).
+    (tests/assumptions/pyarrow-scanner-drains-its-source.sh).
     """
 
     def __init__(self, table, schema, expression):

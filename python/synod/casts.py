@@ -1,7 +1,7 @@
 """Converts stored text to Arrow's types.
 
 Arrow's "safe" casts accept some text that does not fit, and return another value
-(findings/pyarrow-safe-cast-changes-values.sh). The functions here reject that text first.
+(tests/assumptions/pyarrow-safe-cast-changes-values.sh). The functions here reject that text first.
 docs/reference/arrow.md lists the text that each type accepts.
 """
 import decimal
@@ -65,7 +65,7 @@ def to_integer(text, target):
 
 def to_float(text, target):
     """Rejects overflow and underflow. Also rejects NaN, as Redis does, because a filter that
-    DuckDB 1.4 pushes down would lose it (findings/duckdb-arrow-filter-loses-nan.sh).
+    DuckDB 1.4 pushes down would lose it (tests/assumptions/duckdb-arrow-filter-loses-nan.sh).
     """
     values = text.cast(target)
     if longest(text) > 30 or not has_only(text, b"-.0123456789"):

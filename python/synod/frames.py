@@ -80,7 +80,7 @@ def objects_array(name, objects):
             values = pa.array(objects, from_pandas=True)
         except OverflowError:
             values = pa.array(objects, pa.decimal128(casts.DECIMAL_DIGITS_MAX))
-        # The first value chooses the type (findings/pyarrow-first-value-changes-the-others.sh).
+        # The first value chooses the type (tests/assumptions/pyarrow-first-value-changes-the-others.sh).
         if pa.types.is_temporal(values.type) and not all(map(is_same_time, values.to_pylist(), objects)):
             raise ValueError("its dates or times differ in type, precision or the presence of a zone")
         return values
@@ -102,7 +102,7 @@ def pandas_column(name, series):
 
 def polars_column(series):
     """Arrow has no 128-bit integers, and would receive the addresses of objects
-    (findings/polars-exports-object-addresses.sh).
+    (tests/assumptions/polars-exports-object-addresses.sh).
     """
     if str(series.dtype) in ("Object", "Int128", "UInt128"):
         return objects_array(series.name, series.to_list())

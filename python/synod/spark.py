@@ -2,7 +2,7 @@
 
 Spark plans, runs tasks and commits in different processes, so the objects here are pickled and
 hold no connections. The reader has no pushFilters, because PySpark 4.1 keeps a pushed filter for
-later queries on the same DataFrame, which then lose rows (findings/pyspark-pushed-filter-sticks.sh).
+later queries on the same DataFrame, which then lose rows (tests/assumptions/pyspark-pushed-filter-sticks.sh).
 """
 import contextlib
 import json
@@ -341,7 +341,7 @@ class SynodDataSource(DataSource):
     def schema(self):
         # Spark calls this method once per load() and then pickles this object. reader() and
         # partitions() may run once per query, so a snapshot created there could differ between two
-        # actions on one DataFrame (findings/pyspark-pushed-filter-sticks.sh).
+        # actions on one DataFrame (tests/assumptions/pyspark-pushed-filter-sticks.sh).
         self._reader = (ColumnReader if "schema" in self.options else ValueReader)(self.options)
         return self._reader.schema()
 

@@ -6,8 +6,8 @@
 #include "base/bytes.h"
 
 /* Returns the XXH3 hash. Short inputs collide across similar seeds, such as "100" with seed 0 and
- * "107" with seed 1 (findings/xxhash-similar-seeds-collide.sh). If the seed is part of what is
- * compared, use hash64_numbered. */
+ * "107" with seed 1 (tests/assumptions/xxhash-similar-seeds-collide.sh). If the seed is part of
+ * what is compared, use hash64_numbered. */
 uint64_t hash64(struct bytes s, uint64_t seed);
 /* Returns the 64-bit hash of the bytes of `s` followed by `suffix`, without concatenating them in
  * memory. */

@@ -223,7 +223,7 @@ static bool authenticate(struct client *c, const struct client_login *login, cha
                   (struct bytes[]){BYTES("AUTH"), bytes_str(login->user ? login->user : "default"),
                                    bytes_str(login->password)});
     const struct client_reply *r = client_wait(c);
-    /* Kvrocks has no users. See findings/kvrocks-auth-has-no-user.sh. */
+    /* Kvrocks has no users. See tests/assumptions/kvrocks-auth-has-no-user.sh. */
     if (!login->user && client_reply_failed(r, "ERR wrong number of arguments")) {
         client_append(c, 2, (struct bytes[]){BYTES("AUTH"), bytes_str(login->password)});
         r = client_wait(c);

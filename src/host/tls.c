@@ -499,7 +499,7 @@ static enum tls_result psk_handshake_result(struct tls *t, int result)
         return TLS_FAILED;
     }
     /* Another secret has another identity, which gives this alert
-     * (findings/openssl-wrong-psk-alert.sh). */
+     * (tests/assumptions/openssl-wrong-psk-alert.sh). */
     t->key_rejected |= ERR_GET_REASON(ERR_peek_error()) == SSL_R_SSLV3_ALERT_HANDSHAKE_FAILURE;
     enum tls_result failure = classify_failure(t, result);
     if (t->key_rejected) t->error = "the two nodes have different cluster secrets";

@@ -6,7 +6,7 @@
 
 /* Counts and limits what LuaJIT's own allocator returns. malloc cannot replace that allocator,
  * because LuaJIT needs addresses below 2^47, and Linux on arm64 prefers higher ones
- * (findings/luajit-arm64-rejects-malloc.sh). */
+ * (tests/assumptions/luajit-arm64-rejects-malloc.sh). */
 static void *allocate(void *ctx, void *old, size_t old_size, size_t size)
 {
     struct lua_heap *heap = ctx;

@@ -677,7 +677,7 @@ static enum engine_result get_by_iterator(struct engine *e, const struct engine_
 
 /* Only an iterator can read a divided row. Also, if a cache-only read needs a file that is closed,
  * RocksDB 7.8 returns an empty value instead of an error
- * (findings/rocksdb-cache-only-get-invents-key.sh). An iterator reports the miss. */
+ * (tests/assumptions/rocksdb-cache-only-get-invents-key.sh). An iterator reports the miss. */
 static bool needs_iterator(const struct buf *value, bool block)
 {
     size_t bytes;
@@ -1302,9 +1302,10 @@ static void ingest_files(struct ingest *g)
 static bool file_is_live(struct engine_rocks *r, uint64_t number);
 
 /* RocksDB chooses a new file's level by seeking its first key in the stored files, so one bad block
- * can reject a batch for ever (findings/rocksdb-ingest-reads-stored-blocks.sh). Two cases go to
- * level 0 without such a read. In RocksDB 7.8, these are overlapping files while a snapshot exists.
- * Version 9.10 puts each overlapping file above the previous one, until it reaches level 0. */
+ * can reject a batch for ever (tests/assumptions/rocksdb-ingest-reads-stored-blocks.sh). Two cases
+ * go to level 0 without such a read. In RocksDB 7.8, these are overlapping files while a snapshot
+ * exists. Version 9.10 puts each overlapping file above the previous one, until it reaches level 0.
+ */
 static void ingest_above_damage(struct ingest *g)
 {
     struct engine_rocks *r = g->engine;
@@ -2165,8 +2166,8 @@ static int dir_clear(const char *path)
 }
 
 /* RocksDB creates a WAL file each time it opens the store, and never deletes an empty one
- * (findings/rocksdb-empty-wal-files-stay.sh). Keeps only the newest. The next start repeats a
- * failed deletion. */
+ * (tests/assumptions/rocksdb-empty-wal-files-stay.sh). Keeps only the newest. The next start
+ * repeats a failed deletion. */
 static void delete_old_wal_files(const char *path)
 {
     DIR *dir = opendir(path);

@@ -189,7 +189,7 @@ bool read_versions(rocksdb_t *db, const Slice &from, const rocks_range *range, s
 }
 
 /* Unlike GetAllKeyVersions, an iterator reports a failed read
- * (findings/rocksdb-key-versions-hide-read-error.sh). */
+ * (tests/assumptions/rocksdb-key-versions-hide-read-error.sh). */
 bool has_no_visible_key(rocksdb_t *db, const rocks_range *range)
 {
     Slice hi = slice_of(range->hi);

@@ -1,6 +1,6 @@
 /* Authenticated encryption of the storage engine's files, as a RocksDB file system (C++ only).
  * RocksDB's own encrypted Env does not authenticate, and in 7.8 it damages the files that are
- * ingested by moving (findings/rocksdb-encrypted-env-moved-files.sh).
+ * ingested by moving (tests/assumptions/rocksdb-encrypted-env-moved-files.sh).
  *
  * An encrypted file starts with magic:8 and the id of its own key (32 bytes, crypto/keyring.h). A
  * file without the magic is unencrypted and is read as it is, unless the keyring forbids plaintext.

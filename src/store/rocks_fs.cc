@@ -261,8 +261,8 @@ class Guard : public rocksdb::FileSystemWrapper
     }
 
     /* Once a compaction has met a full disk, RocksDB rejects all that have more input than there is
-     * free space (findings/rocksdb-full-disk-blocks-shrinking-compaction.sh). A merge knows better
-     * how much it will write. */
+     * free space (tests/assumptions/rocksdb-full-disk-blocks-shrinking-compaction.sh). A merge
+     * knows better how much it will write. */
     static inline thread_local bool thread_merges = false;
     IOStatus GetFreeSpace(const std::string &path, const IOOptions &o, uint64_t *bytes,
                           IODebugContext *d) override

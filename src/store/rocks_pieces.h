@@ -2,7 +2,7 @@
  *
  * RocksDB puts a whole row into one block. An iterator, and so a compaction, holds a block from
  * each sorted run, even if it only passes by. Rows of many MiB would therefore need dozens of times
- * their size in memory (findings/rocksdb-empty-range-loads-large-rows.sh). A row above
+ * their size in memory (tests/assumptions/rocksdb-empty-range-loads-large-rows.sh). A row above
  * PIECES_ROW_BYTES is instead stored under three kinds of keys:
  *
  *   key                                  the *marker*: 16 fixed bytes, and size:8 of the value

@@ -72,7 +72,7 @@ class Readers
     bool seek(const string &key)
     {
         /* An iterator that has failed can repeat its error after a seek to an intact block
-         * (findings/rocksdb-iterator-repeats-error.sh). */
+         * (tests/assumptions/rocksdb-iterator-repeats-error.sh). */
         if (!with->status().ok()) with.reset(store->NewIterator(read));
         with->Seek(key);
         without->Seek(key);

@@ -44,12 +44,12 @@ def changed(server, command):
     """Returns true if the command has another effect on this server, so that it must not be sent."""
     name, pairs = command[0].upper(), list(zip(command, command[1:]))
     return any((
-        # Redis 8.8 ignores CLAIM for the streams that follow one with an id (findings/).
+        # Redis 8.8 ignores CLAIM for the streams that follow one with an id.
         name == b"XREADGROUP" and b"CLAIM" in command and any(a[:1].isdigit() and b == b">" for a, b in pairs),
         before(server, 7, 4) and name == b"XREAD" and b"+" in command,
         # A time in the past stored an expired key, and did not delete it.
         before(server, 7, 2) and name == b"SET" and ((b"EXAT", b"1") in pairs or (b"PXAT", b"1") in pairs),
-        # From 7.2 on, a negative offset found members in large sorted sets (findings/).
+        # From 7.2 on, a negative offset found members in large sorted sets.
         before(server, 8, 8) and server.release >= (7, 2) and name.startswith(b"Z") and any(a == b"LIMIT" and b[:1] == b"-" for a, b in pairs),
         server.is_valkey and name.startswith(b"Z") and b"0x10" in command,  # Valkey rejects hexadecimal scores.
         # Valkey has no limit on the expiry of a hash field.

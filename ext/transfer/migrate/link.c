@@ -393,7 +393,7 @@ static bool join(struct link *l)
     l->shard->link_state = LINK_RECEIVING_DUMP;
     if (!send_psync(l, &state) || !receive_line(l, line)) return false;
     if (line[0] == '-') return take_error(l, line + 1);
-    /* See findings/redis-renamed-psync.sh. */
+    /* See tests/assumptions/redis-renamed-psync.sh. */
     if (line[0] == '$') return refused(l, "it treats the command as SYNC, which has no offsets");
     check_backlog(l, 0);
     if (strncmp(line, "+CONTINUE", 9) == 0)

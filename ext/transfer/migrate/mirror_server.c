@@ -203,7 +203,7 @@ bool mirror_connect(struct mirror *m)
 /* ---- the fence ---- */
 
 /* Redis 7.0 would hand the next element to a blocked client
- * (findings/redis-blocked-pop-after-writes-stop.sh). */
+ * (tests/assumptions/redis-blocked-pop-after-writes-stop.sh). */
 static bool unblock_clients(struct mirror *m)
 {
     const struct client_reply *r = mirror_call(m, "CLIENT LIST TYPE normal");

@@ -373,9 +373,9 @@ static void exec_send(struct client *c, const struct command *cmd, const struct 
     c->db = dbs.before;
 }
 
-/* In Redis, this transaction would have run (findings/redis-watch-sees-pfcount-but-not-xack.sh).
- * Its client would answer a nil by repeating the same
- * steps for ever, and drop the entries that it received in each attempt. */
+/* In Redis, this transaction would have run
+ * (tests/assumptions/redis-watch-sees-pfcount-but-not-xack.sh). Its client would answer a nil by
+ * repeating the same steps for ever, and drop the entries that it received in each attempt. */
 static void reply_took_watched(struct request *r)
 {
     buf_clear(&r->reply);

@@ -164,7 +164,7 @@ static void put_stream(struct part *p, uint64_t from)
     collection_each(p->source->view, p->source->object, from, visit_element, p);
     if (!p->next) {
         stream_redo_counters(p->out, &s);
-        /* This must follow the counters (findings/redis-entriesread-is-lowered.sh). */
+        /* This must follow the counters (tests/assumptions/redis-entriesread-is-lowered.sh). */
         for (uint64_t i = 0; i < groups.count && stream_group_at(&s, groups.rank + i, &g); i++)
             stream_redo_group(p->out, "XGROUP SETID", &g);
     }
