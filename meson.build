@@ -116,5 +116,4 @@ synod_sim = executable('synod-sim', 'tests/sim/main.c', include_directories: tes
   dependencies: [sim_extensions, node_extensions, sim_dep, cli_dep, jemalloc])
 subdir('tests/sim/unit')
 subdir('tests/sim/seeds')
-subdir('fuzz')
 subdir('examples')

@@ -1,5 +1,5 @@
 /* One session of the command fuzzer, which runs generated requests (grammar.h) in sequence against
- * a new fixture (world.h). Both fuzz/fuzz_commands.c and test_fuzz.c use it.
+ * a new fixture (world.h). Both tests/fuzz/fuzz_commands.c and test_fuzz.c use it.
  *
  * In addition to passing the fixture's checks, each request must:
  * - end cleanly wherever a tight limit on time, memory, reply size or write size interrupts it;
