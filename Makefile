@@ -110,7 +110,7 @@ dist: deb ## Build the release tarball, the Debian package and their checksums i
 	@tools/deps --dist
 	tools/dist $(PACKAGE)
 
-dist-arm64: $(ARM64)/build.ninja ## Cross-compile the arm64 tarball into build-arm64/dist/
+dist-arm64: program $(ARM64)/build.ninja ## Cross-compile the arm64 tarball into build-arm64/dist/
 	@ninja -C $(ARM64) synod
 	tools/dist $(ARM64) $(ARM64)/sysroot
 
