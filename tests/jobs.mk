@@ -35,10 +35,10 @@ job-soak: program ## Look for leaks in a real cluster for SOAK_MINUTES minutes (
 FAULTS_TEST = /usr/bin/python3 tests/real/soak.py --only random_faults --output $(BUILD) \
     --history $(BUILD)/history --clock $(abspath $(BUILD))/tests/real/clock.so
 job-faults: program fault-tools ## Inject random faults into a real cluster for SOAK_MINUTES minutes (needs root and Go)
-	before=$(or $(BEFORE),$$(tools/baseline $(BUILD)/baseline)) && \
-	    $(FAULTS_TEST) $(SYNOD) --before "$$before" --minutes $(SOAK_MINUTES) --keep \
-	        --record $$(git describe --always --dirty --abbrev=12 --exclude '*'); \
-	status=$$?; tools/evidence; exit $$status
+	set -e; before=$(or $(BEFORE),$$(tools/baseline $(BUILD)/baseline)); \
+	seed=$${SYNOD_TEST_SEED:-$$(date +%s)} commit=$$(git rev-parse --short=12 HEAD); \
+	$(FAULTS_TEST) $(SYNOD) --before "$$before" --minutes $(SOAK_MINUTES) --keep --seed $$seed || \
+	    { echo "unexplained $$commit SYNOD_TEST_SEED=$$seed make test JOB=faults" >>tests/search.txt; exit 1; }
 	[ ! -d ext/transfer ] || PYTHONPATH=tests/real /usr/bin/python3 ext/transfer/tests/link_faults.py \
 	    $(SYNOD) --long --minutes 5 --io epoll --keep
 

@@ -35,8 +35,8 @@ jobs:
       - name: Check that the tag names the program's version
         if: github.ref_type == 'tag'
         run: test "v$(build-package/synod version | cut -d' ' -f2)" = "$GITHUB_REF_NAME"
-      - name: Check that every failed seed is explained
-        run: tools/evidence --release
+      - name: Check that no failure is unexplained
+        run: tools/seeds --release
       - name: Test the tarball on Debian 12 and 13
         if: matrix.debian == 12
         run: make test JOB=dist

@@ -1,5 +1,5 @@
-# Runs the gate and then the search every night. The records are artifacts of the run and are not
-# committed, so the run's number selects new seeds.
+# Runs the gate and then the search every night. The run commits nothing, so
+# the run's number selects new seeds.
 name: Verify
 
 on:
@@ -42,7 +42,5 @@ jobs:
         with:
           name: verify
           path: |
-            tests/verified.tsv
-            tests/seeds.tsv
-            tests/failed-seeds.tsv
+            tests/search.txt
             build-verify/*.log

@@ -19,7 +19,7 @@ OTHER_WORDS_MAX = {"docs/how-to/recover.md": 3000, "docs/how-to/migrate.md": 120
 INDEX, INTERNALS_INDEX = "docs/README.md", "docs/internals/README.md"
 OPERATOR_WORDS_MAX = 10000  # in all pages of the index's section "Run a cluster"
 # These files name paths that do not exist: former ones, and the inputs of self-tests.
-PATH_CHECK_EXEMPT = ("CHANGELOG.md", "tests/docs/links.py", "tools/tidy")
+PATH_CHECK_EXEMPT = ("CHANGELOG.md", "tests/docs/links.py")
 
 CODE_BLOCK = re.compile(r"^ *(```+|~~~+).*?^ *\1 *$", re.M | re.S)
 CODE_SPAN = re.compile(r"(`+)(?:(?!\n\n).)+?\1", re.S)

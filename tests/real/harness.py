@@ -896,7 +896,6 @@ def options_parse(description):
     parser.add_argument("--minutes", type=float, help="the duration of soak.py")
     parser.add_argument("--history", help="the clients and the checker of soak.py (tests/apps/go/history)")
     parser.add_argument("--output", default=".", help="the directory for the charts and reports of soak.py")
-    parser.add_argument("--record", metavar="COMMIT", help="add the run of soak.py to tests/fault-runs.tsv; COMMIT is that of SYNOD")
     parser.add_argument("--gb", type=float, default=5, help="the data of each node in large_data.py")
     parser.add_argument("--store-scale", type=int, help="makes large_data.py emulate this many times as much data")
     parser.add_argument("--only", help="run only the scenarios whose name contains this text, or the one with this name")

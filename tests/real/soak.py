@@ -682,19 +682,7 @@ def the_guarantees_hold_under_random_faults(env):
     if not (env.options.minutes and env.options.history):
         raise Skip("make test JOB=faults runs it")
     claim_the_machine()
-    nemesis = Nemesis(env, choose_layout(env.rng))
-
-    def record(*result):
-        if env.options.record:
-            with open(pathlib.Path(__file__).resolve().parents[1] / "fault-runs.tsv", "a", encoding="ascii") as table:
-                print(time.strftime("%F"), env.options.record, env.options.seed, f"{nemesis.minutes():.1f}", nemesis.counts["power cut"],
-                      nemesis.counts["finished upgrade"], *result, sep="\t", file=table)
-    try:
-        soak_with_faults(env, nemesis)
-    except Exception:
-        record("?", "?")
-        raise
-    record("passed", "-")
+    soak_with_faults(env, Nemesis(env, choose_layout(env.rng)))
 
 
 if __name__ == "__main__":
