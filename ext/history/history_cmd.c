@@ -1,5 +1,5 @@
 /* synod history: prints the outages, errors and events that the nodes have recorded. */
-#include "cli/backup/backup_args.h"
+#include "features/backup/cli/backup_args.h"
 #include "cli/clock.h"
 #include "cli/commands.h"
 #include "cli/request.h"

@@ -4,7 +4,7 @@
 
 #include "base/rate_limit.h"
 #include "ext/oidc/issuer.h"
-#include "node/features/features.h"
+#include "features/features.h"
 
 #define OIDC_SOURCES 1024
 

@@ -1,6 +1,6 @@
 #include "ext/recover/recovery.h"
 
-#include "backup/plan.h"
+#include "features/backup/archive/plan.h"
 #include "ext/recover/recovery_txns.h"
 #include "base/array.h"
 #include "base/map.h"

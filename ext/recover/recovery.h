@@ -13,7 +13,7 @@
 #ifndef SYNOD_EXT_RECOVER_RECOVERY_H
 #define SYNOD_EXT_RECOVER_RECOVERY_H
 
-#include "backup/replay.h"
+#include "features/backup/archive/replay.h"
 #include "ext/recover/survivor.h"
 
 #define RECOVERY_NO_CUT UINT64_MAX

@@ -1,6 +1,6 @@
 #include "ext/recover/recovery_txns.h"
 
-#include "backup/replay_txns.h"
+#include "features/backup/archive/replay_txns.h"
 #include "base/hash.h"
 #include "shard/effects.h"
 

@@ -2,9 +2,9 @@
  * (docs/how-to/recover.md). The command acts as one more source of the nodes' repairs
  * (node/groups/repair.h). It replays the affected slots into a scratch engine, and answers the
  * requests that SYNOD FILL returns. */
-#include "backup/replay.h"
-#include "cli/backup/backup_args.h"
-#include "cli/backup/scratch_dir.h"
+#include "features/backup/archive/replay.h"
+#include "features/backup/cli/backup_args.h"
+#include "cli/scratch_dir.h"
 #include "cli/clock.h"
 #include "cli/commands.h"
 #include "cli/progress.h"

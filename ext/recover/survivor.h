@@ -10,7 +10,7 @@
 #ifndef SYNOD_EXT_RECOVER_SURVIVOR_H
 #define SYNOD_EXT_RECOVER_SURVIVOR_H
 
-#include "backup/archive.h"
+#include "features/backup/archive/archive.h"
 #include "shard/entry.h"
 #include "shard/metadata.h"
 #include "store/wal_scan.h"

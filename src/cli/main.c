@@ -3,7 +3,7 @@
 #include "base/array.h"
 #include "cli/completion.h"
 #include "cli/options.h"
-#include "job/fork_server.h"
+#include "worker/fork_server.h"
 
 #include <errno.h>
 #include <poll.h>

@@ -1,5 +1,5 @@
-/* The only file outside src/node/features that names a feature. */
-#include "node/features/features.h"
+/* The only file outside src/features that names a feature. */
+#include "features/features.h"
 #include "base/assert.h"
 #include "node/loop.h"
 #include "redis/index/indexer.h"

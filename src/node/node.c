@@ -23,7 +23,7 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "job/fork_server.h"
+#include "worker/fork_server.h"
 #include "ring/slot.h"
 #include "node/replica/receipts.h"
 #include "node/replica/thrifty.h"

@@ -84,8 +84,8 @@ struct batch_event;     /* node/coordinator/batch/txn_inspect.h */
 struct node_evaluation; /* node/core/evaluation.h */
 struct node_failure;
 struct containment;  /* redis/command/contain.h */
-struct object_error; /* backup/object_store.h */
-struct object_store; /* backup/object_store.h */
+struct object_error; /* object_store/object_store.h */
+struct object_store; /* object_store/object_store.h */
 
 /* The timing settings for leader leases, heartbeats and elections. */
 struct node_timing {
@@ -320,14 +320,14 @@ struct node_config {
     /* This node's values for the settings that the cluster has not set (node/core/settings.h), as a
      * list that setting_append built. node_new copies it. */
     struct bytes startup_settings;
-    /* Path of the helper program (job/fork_server.h) that starts sandboxed processes for untrusted
-     * Lua code and RESTORE payloads. NULL: the node's own process handles them. */
+    /* Path of the helper program (worker/fork_server.h) that starts sandboxed processes for
+     * untrusted Lua code and RESTORE payloads. NULL: the node's own process handles them. */
     const char *fork_server_program;
     struct node_job_config jobs;
     /* The target of continuous backup; borrowed until node_free; NULL: none. Cancel its calls
      * (object_store_cancel) before stopping the I/O backend. */
     struct object_store *backup_store;
-    /* The target and the access (backup/target.h) by which another cluster opens that store.
+    /* The target and the access (object_store/target.h) by which another cluster opens that store.
      * NULL means "". */
     const char *backup_target, *backup_endpoint;
     struct node_standby_config {

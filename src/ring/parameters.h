@@ -9,7 +9,7 @@
 #include "base/buf.h"
 
 #define PARAMETERS_BYTES_MAX (64 << 10) /* of the list in the cluster map */
-/* The start of the names that nodes set for themselves (node/features/backup/retention.h). */
+/* The start of the names that nodes set for themselves (features/backup/node/retention.h). */
 #define PARAMETER_RETENTION_PREFIX "backup-retention-of-node-"
 #define PARAMETER_AGREED_PREFIX    "agreed-"      /* node/cluster/agreed_options.h */
 #define PARAMETER_KEY_PREFIX       "certificate-" /* ring/certificates.h */

@@ -210,7 +210,7 @@ struct ring_zones {
 #define RING_CUSTODY_WRITERS 8
 #define RING_CUSTODY_KEYS    16
 
-/* The cluster's own record of its backup archive (node/features/backup/custody.c). All members have
+/* The cluster's own record of its backup archive (features/backup/node/custody.c). All members have
  * 64 bits, so memcmp can compare two records. Unused elements are 0, and times are Unix ms. */
 struct ring_custody {
     uint64_t revision; /* the number of changes */
@@ -231,7 +231,8 @@ struct ring_custody {
         uint64_t count, streak; /* the failed checks: all, and those in close succession */
         int64_t found_ms;       /* no full backup that began before this time is trusted */
     } damage;
-    /* The recent progress of the reading of the newest restore point (features/backup/check.c). */
+    /* The recent progress of the reading of the newest restore point
+     * (features/backup/node/check.c). */
     struct ring_patrol {
         uint64_t full;          /* the full backup that the pass reads; 0 between passes */
         uint64_t index, object; /* the next one to read */
@@ -249,8 +250,8 @@ void ring_custody_decode(struct reader *r, struct ring_custody *c); /* may set r
 enum ring_erasure_phase { ERASURE_IDLE, ERASURE_LOGS, ERASURE_FILES };
 enum ring_erasure_request { ERASURE_BY_CRON, ERASURE_BY_OPERATOR, ERASURE_WITH_FEEDS };
 
-/* The state of the removal of deleted data from all disks (docs/internals/erasure.md). All members
- * have 64 bits, and times are Unix ms. */
+/* The state of the removal of deleted data from all disks (src/features/erasure/README.md). All
+ * members have 64 bits, and times are Unix ms. */
 struct ring_erasure {
     uint64_t revision; /* the number of changes */
     int64_t erased_ms; /* data that was deleted before it is gone from all nodes; 0: unknown */

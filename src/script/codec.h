@@ -8,7 +8,8 @@
 #include <lauxlib.h>
 #include <lua.h>
 
-#ifdef lua_call /* LuaJIT's symbols are renamed (job/rename-luajit), and so are these. */
+#ifdef lua_call /* LuaJIT's symbols are renamed (features/jobs/task/rename-luajit), and so are     \
+                   these. */
 #define codec_of     jit_codec_of
 #define json_begin   jit_json_begin
 #define json_push    jit_json_push

@@ -72,7 +72,7 @@ struct effect {
 };
 
 /* The contents of a MODE effect, with which a standby's transaction changes all groups at once
- * (redis/internal/standby.h). */
+ * (features/backup/standby/state.h). */
 struct group_mode {
     uint16_t slot;         /* any slot of the group */
     uint32_t follow_epoch; /* replaces the group's, even if it is lower */

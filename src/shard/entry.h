@@ -4,9 +4,10 @@
  *   version:1 (2), now_ms:8, commit_ts:8    with a commit timestamp
  *
  * now_ms is the group's time, by which keys expire. The commit timestamp orders the entries of all
- * groups for backups (docs/internals/backup.md). It is a Unix time in ms, shifted left by 16 bits,
- * plus a counter. It increases strictly over the valid entries that cover a slot, so a group never
- * returns to version 1. An entry without effects is a *mark*, which only advances the timestamp.
+ * groups for backups (src/features/backup/README.md). It is a Unix time in ms, shifted left by 16
+ * bits, plus a counter. It increases strictly over the valid entries that cover a slot, so a group
+ * never returns to version 1. An entry without effects is a *mark*, which only advances the
+ * timestamp.
  *
  * If bit 7 of the version is set, the effects are followed by receipts (node/replica/receipts.h)
  * and their size:4. Receipts are no part of the group's state.

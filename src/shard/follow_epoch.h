@@ -11,7 +11,8 @@
 #define FOLLOW_LOADING (1u << 31)
 #define FOLLOW_FLAGS   (FOLLOW_STANDBY | FOLLOW_LOADING)
 /* With FOLLOW_STANDBY: this replica may have lost steps, and is not readable. The flag is never in
- * the log, so the replicas of a group may differ in it (docs/internals/standby.md#lost-steps). */
+ * the log, so the replicas of a group may differ in it
+ * (src/features/backup/standby/README.md#lost-steps). */
 #define FOLLOW_UNCHECKED (1u << 15)
 
 static inline bool follow_is_unchecked(uint32_t epoch)

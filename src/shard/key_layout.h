@@ -6,13 +6,13 @@
  *   slot:2 0x02 coordinator:8 seq:8  a transaction record, in the group's first slot
  *                                    (redis/internal/participant.h)
  *   0:2 0x03 suffix                  scripts and functions (group 0 only; redis/command/script.h)
- *   0:2 0x04 suffix                  jobs (group 0 only; redis/internal/job.h)
+ *   0:2 0x04 suffix                  jobs (group 0 only; features/jobs/job.h)
  *   0:2 0x07 suffix                  checkpoints of a migration or a standby (group 0 only;
- *                                    redis/command/follow.h, redis/internal/standby.h)
+ *                                    redis/command/follow.h, features/backup/standby/state.h)
  *   slot:2 'e'                       the catalog of change feeds, in the group's first slot
- *                                    (redis/feed/catalog.h)
- *   slot:2 'f' feed:8 position:12    an event that awaits relaying (redis/feed/event.h)
- *   slot:2 'g' feed                  the progress of a feed's stream (redis/feed/sink.h)
+ *                                    (features/feeds/catalog.h)
+ *   slot:2 'f' feed:8 position:12    an event that awaits relaying (features/feeds/event.h)
+ *   slot:2 'g' feed                  the progress of a feed's stream (features/feeds/sink.h)
  *   slot:2 'h'                       the catalog of search indexes, in the group's first slot
  *                                    (redis/index/catalog.h)
  *   slot:2 'i' index:4 suffix        a row of a search index, in an anchor slot

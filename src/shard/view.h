@@ -248,7 +248,7 @@ struct view_objids {
 /* The requests for which a user may store another idempotency token. */
 enum token_room { TOKEN_ROOM_ALL, TOKEN_ROOM_DELETES, TOKEN_ROOM_NONE };
 
-/* The state of data limits and eviction (node/features/eviction/data_limit.c). Zero after
+/* The state of data limits and eviction (features/eviction/data_limit.c). Zero after
  * view_begin. */
 struct view_eviction {
     uint64_t full_dbs; /* The bit set of the databases that accept no more data. */

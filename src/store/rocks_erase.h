@@ -1,5 +1,5 @@
 /* Removes every trace of deleted and overwritten rows from the files of a RocksDB store
- * (docs/internals/erasure.md). An erasure has four stages:
+ * (src/features/erasure/README.md). An erasure has four stages:
  *
  * 1. Wait for the snapshots and iterators that exist, because compactions keep what they may read.
  * 2. Merge all levels into the last, one range of keys after another.

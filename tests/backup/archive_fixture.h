@@ -7,11 +7,11 @@
 
 #include "test.h"
 
-#include "backup/data_object.h"
-#include "backup/index.h"
-#include "backup/object_memory.h"
-#include "backup/plan.h"
-#include "backup/verify.h"
+#include "features/backup/archive/data_object.h"
+#include "features/backup/archive/index.h"
+#include "object_store/object_memory.h"
+#include "features/backup/archive/plan.h"
+#include "features/backup/archive/verify.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/prng.h"

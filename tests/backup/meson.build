@@ -1,6 +1,6 @@
 unit_files = ['test_archive.c', 'test_archive_model.c', 'test_backup_time.c', 'test_object_store.c', 'test_replay.c',
   'test_value_check.c']
-unit = executable('unit', unit_files, '../../src/cli/backup/backup_args.c', dependencies: [backup_dep, engine_mem_dep,
+unit = executable('unit', unit_files, '../../src/features/backup/cli/backup_args.c', dependencies: [backup_dep, engine_mem_dep,
   backup_target_dep, cli_dep, cmocka])
 foreach file : unit_files
   test('backup/' + file, unit, args: file, kwargs: unit_test)

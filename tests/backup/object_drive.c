@@ -5,7 +5,7 @@
  * Each line of standard input is "put NAME TEXT", "create NAME TEXT", "get NAME", "delete NAME" or
  * "list PREFIX". Each line of output is the status, followed by the data or the error. SIGUSR1
  * cancels the store. */
-#include "backup/target.h"
+#include "object_store/target.h"
 
 #include <signal.h>
 #include <stdio.h>

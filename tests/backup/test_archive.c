@@ -1,7 +1,7 @@
 /* Data objects, the catalog, pruning and verification. */
 #include "archive_fixture.h"
 
-#include "backup/clock_shift.h"
+#include "features/backup/archive/clock_shift.h"
 
 #include <pthread.h>
 

@@ -1,7 +1,7 @@
 /* The times that `synod restore --to` accepts. */
 #include "test.h"
 
-#include "cli/backup/backup_args.h"
+#include "features/backup/cli/backup_args.h"
 
 #define NOW_MS INT64_C(1772375400000) /* 2026-03-01T14:30:00Z */
 

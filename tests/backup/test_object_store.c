@@ -1,4 +1,4 @@
-/* The contract of backup/object_store.h, which every store must keep.
+/* The contract of object_store/object_store.h, which every store must keep.
  *
  * The variable OBJECT_STORE selects the store: memory (the default), directory or s3://BUCKET.
  *
@@ -6,8 +6,8 @@
  * empty store. */
 #include "test.h"
 
-#include "backup/object_memory.h"
-#include "backup/target.h"
+#include "object_store/object_memory.h"
+#include "object_store/target.h"
 #include "base/prng.h"
 
 #include <ftw.h>

@@ -2,7 +2,7 @@
  * commands write. */
 #include "test.h"
 
-#include "backup/value_check.h"
+#include "features/backup/archive/value_check.h"
 #include "redis/encoding/collection.h"
 #include "shard/key_layout.h"
 #include "store/engine_mem.h"

@@ -1,9 +1,9 @@
 /* libFuzzer target for the decoders of backup indexes, checkpoints and data objects. Checksums
  * would reject nearly every input, so the target stores each input with correct ones. */
-#include "backup/data_object.h"
-#include "backup/object_memory.h"
-#include "backup/summary.h"
-#include "backup/verify.h"
+#include "features/backup/archive/data_object.h"
+#include "object_store/object_memory.h"
+#include "features/backup/archive/summary.h"
+#include "features/backup/archive/verify.h"
 
 #include <stdlib.h>
 #include <zstd.h>

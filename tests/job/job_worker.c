@@ -1,5 +1,5 @@
 /* The program that the tests start as the fork server, which creates worker processes. */
-#include "job/fork_server.h"
+#include "worker/fork_server.h"
 
 int main(void)
 {

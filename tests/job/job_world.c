@@ -1,5 +1,5 @@
 /* The job simulator that job_world.h describes. J1 to J6 are the rules in
- * docs/internals/jobs.md. */
+ * src/features/jobs/README.md. */
 #include "job_world.h"
 #include "test.h"
 #include "base/mem.h"

@@ -6,7 +6,7 @@
 #ifndef TESTS_JOB_WORLD_H
 #define TESTS_JOB_WORLD_H
 
-#include "job/job_record.h"
+#include "features/jobs/job_record.h"
 #include "base/prng.h"
 
 enum {

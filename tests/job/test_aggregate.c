@@ -4,7 +4,7 @@
 #include "test.h"
 #include "base/mem.h"
 #include "base/prng.h"
-#include "job/aggregate.h"
+#include "features/jobs/task/aggregate.h"
 
 #include <math.h>
 

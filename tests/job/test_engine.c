@@ -4,8 +4,8 @@
 #include "worker_rig.h"
 #include "base/mem.h"
 #include "base/prng.h"
-#include "job/engine.h"
-#include "job/output.h"
+#include "features/jobs/task/engine.h"
+#include "features/jobs/task/output.h"
 
 #include <sys/mount.h>
 #include <sys/vfs.h>

@@ -3,8 +3,8 @@
 #include "test.h"
 #include "base/mem.h"
 #include "base/prng.h"
-#include "job/output.h"
-#include "job/sorter.h"
+#include "features/jobs/task/output.h"
+#include "features/jobs/task/sorter.h"
 
 #include <sys/mman.h>
 #include <unistd.h>

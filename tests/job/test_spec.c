@@ -2,8 +2,8 @@
  * input records. */
 #include "test.h"
 #include "base/prng.h"
-#include "job/records.h"
-#include "job/spec.h"
+#include "features/jobs/records.h"
+#include "features/jobs/spec.h"
 
 enum { ARGS_MAX = 40 };
 

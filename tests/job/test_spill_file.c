@@ -1,7 +1,7 @@
 /* Tests the encrypted temporary files of tasks against a copy in memory. */
 #include "test.h"
 #include "base/prng.h"
-#include "job/spill_file.h"
+#include "features/jobs/task/spill_file.h"
 
 #include <errno.h>
 #include <sys/mman.h>

@@ -1,6 +1,6 @@
 /* Tests the job state machine with short step-by-step scenarios, and with whole jobs in a simulator
  * that injects faults. The output of a simulated job must equal a direct word count. J1 to J6 are
- * the rules in docs/internals/jobs.md. */
+ * the rules in src/features/jobs/README.md. */
 #include "test.h"
 #include "job_world.h"
 #include "base/mem.h"

@@ -2,8 +2,8 @@
  * Each test runs one map task and one reduce task in this process. */
 #include "test.h"
 #include "base/prng.h"
-#include "job/task_run.h"
-#include "job/task_value.h"
+#include "features/jobs/task/task_run.h"
+#include "features/jobs/task/task_value.h"
 
 #include <stdio.h>
 

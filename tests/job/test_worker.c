@@ -5,11 +5,11 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/prng.h"
-#include "job/aggregate.h"
-#include "job/fork_server.h"
-#include "job/restore_worker.h"
-#include "job/task_value.h"
-#include "job/worker_sandbox.h"
+#include "features/jobs/task/aggregate.h"
+#include "worker/fork_server.h"
+#include "worker/restore_worker.h"
+#include "features/jobs/task/task_value.h"
+#include "worker/worker_sandbox.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -1,8 +1,8 @@
 #include "worker_rig.h"
 #include "test.h"
 #include "base/mem.h"
-#include "job/fork_server.h"
-#include "job/task_value.h"
+#include "worker/fork_server.h"
+#include "features/jobs/task/task_value.h"
 
 #include <poll.h>
 #include <time.h>

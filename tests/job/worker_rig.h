@@ -4,7 +4,7 @@
 #define TESTS_JOB_WORKER_RIG_H
 
 #include "base/buf.h"
-#include "job/worker.h"
+#include "features/jobs/task/worker.h"
 
 enum { RIG_PARTITIONS_MAX = 16 };
 

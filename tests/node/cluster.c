@@ -2,8 +2,8 @@
 #include "cluster.h"
 
 #include "node/groups/groups.h"
-#include "backup/catalog.h"
-#include "backup/replay.h"
+#include "features/backup/archive/catalog.h"
+#include "features/backup/archive/replay.h"
 #include "base/mem.h"
 #include "node/wire/wire.h"
 #include "redis/encoding/fields.h"

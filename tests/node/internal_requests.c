@@ -4,7 +4,7 @@
 #include "node/coordinator/commit/txn_recover.h"
 #include "node/coordinator/txn_coordinator.h"
 #include "node/cluster/cluster.h"
-#include "node/features/jobs/internal.h"
+#include "features/jobs/node/internal.h"
 #include "node/frontend/frontend.h"
 #include "node/replica/background.h"
 #include "node/replica/hot_session.h"

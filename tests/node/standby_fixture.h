@@ -5,16 +5,16 @@
 
 #include "cluster.h"
 
-#include "backup/catalog.h"
-#include "backup/object_memory.h"
-#include "backup/replay.h"
+#include "features/backup/archive/catalog.h"
+#include "object_store/object_memory.h"
+#include "features/backup/archive/replay.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "node/core/settings.h"
-#include "node/features/backup/backup.h"
+#include "features/backup/node/backup.h"
 #include "node/groups/groups.h"
 #include "redis/encoding/object.h"
-#include "redis/internal/standby.h"
+#include "features/backup/standby/state.h"
 #include "ring/parameters.h"
 
 #define INTERVAL_MS 100

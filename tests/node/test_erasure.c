@@ -3,13 +3,13 @@
 #include "cluster.h"
 #include "internal_requests.h"
 
-#include "backup/object_memory.h"
+#include "object_store/object_memory.h"
 #include "node/core/core.h"
-#include "node/features/erasure/erasure.h"
+#include "features/erasure/erasure.h"
 #include "node/groups/groups.h"
 #include "node/groups/repair.h"
 #include "redis/command/idempotency.h"
-#include "redis/internal/erase.h"
+#include "features/erasure/erase.h"
 #include "ring/slot.h"
 #include "shard/key_layout.h"
 

@@ -1,4 +1,4 @@
-/* Live bytes, maxmemory and eviction (node/features/eviction/data_limit.c and evict.h), in
+/* Live bytes, maxmemory and eviction (features/eviction/data_limit.c and evict.h), in
  * simulated clusters. */
 #include "cluster.h"
 

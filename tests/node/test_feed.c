@@ -1,7 +1,7 @@
-/* The writing side of change feeds (docs/internals/feeds.md). All times are simulated. With GROUPS
- * groups, the keys {a} and {b} are in different groups. */
+/* The writing side of change feeds (src/features/feeds/README.md). All times are simulated. With
+ * GROUPS groups, the keys {a} and {b} are in different groups. */
 #include "cluster.h"
-#include "node/features/feeds/feed_outbox.h"
+#include "features/feeds/node/feed_outbox.h"
 #include "node/replica/replica.h"
 #include "redis/protocol/reply_parse.h"
 

@@ -2,7 +2,7 @@
  * cleanup. */
 #define client node_client /* cluster.h also defines a struct client */
 #include "node/frontend/frontend.h"
-#include "node/features/jobs/internal.h"
+#include "features/jobs/node/internal.h"
 #undef client
 
 #include "base/hash.h"

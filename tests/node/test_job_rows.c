@@ -4,7 +4,7 @@
 #include "cluster.h"
 #include "internal_requests.h"
 
-#include "redis/internal/job.h"
+#include "features/jobs/job.h"
 #include "redis/job_record_of.h"
 #include "redis/internal/participant.h"
 

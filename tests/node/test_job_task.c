@@ -6,9 +6,9 @@
 #undef client
 
 #include "base/prng.h"
-#include "job/fork_server.h"
-#include "job/task_value.h"
-#include "node/features/jobs/task.h"
+#include "worker/fork_server.h"
+#include "features/jobs/task/task_value.h"
+#include "features/jobs/node/task.h"
 #include "redis/internal/db_snapshot.h"
 
 #include <sys/mount.h>

@@ -2,7 +2,7 @@
  * rejected. */
 #include "test.h"
 #include "base/prng.h"
-#include "node/features/jobs/jobs.h"
+#include "features/jobs/node/jobs.h"
 
 static struct job_msg start(struct buf *inputs, bool reduces)
 {

@@ -2,7 +2,7 @@
  * The tests add a small index as a second user beside change feeds. All times are simulated. With
  * GROUPS groups, the keys {a} and {b} are in different groups. */
 #include "cluster.h"
-#include "node/features/features.h"
+#include "features/features.h"
 #include "node/groups/groups.h"
 #include "node/loop.h"
 #include "node/replica/background.h"

@@ -1,11 +1,12 @@
-/* Promotions of a standby (docs/internals/standby.md#promotion), between two simulated clusters. */
+/* Promotions of a standby (src/features/backup/standby/README.md#promotion), between two simulated
+ * clusters. */
 #include "cluster.h"
 
 #include "base/array.h"
-#include "backup/catalog.h"
-#include "backup/object_memory.h"
-#include "backup/promotion.h"
-#include "backup/retirement.h"
+#include "features/backup/archive/catalog.h"
+#include "object_store/object_memory.h"
+#include "features/backup/standby/promotion_client.h"
+#include "features/backup/standby/retirement.h"
 #include "crypto/master_keys.h"
 #include "node/core/settings.h"
 #include "redis/protocol/info_text.h"

@@ -18,7 +18,7 @@
 #include "sim/workloads/grammar.h"
 #include "store/layers.h"
 #include "store/memtable.h"
-#include "node/features/features.h"
+#include "features/features.h"
 
 #include <strings.h>
 

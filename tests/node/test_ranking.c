@@ -1,8 +1,8 @@
-/* The comparison of groups for eviction (node/features/eviction/ranking.h). */
+/* The comparison of groups for eviction (features/eviction/ranking.h). */
 #include "test.h"
 
 #include "base/prng.h"
-#include "node/features/eviction/ranking.h"
+#include "features/eviction/ranking.h"
 
 #define GROUPS 7
 

@@ -1,8 +1,8 @@
-/* Restores in which each node stores only its own groups (backup/initial_layout.h), on simulated
- * clusters with one bucket. */
+/* Restores in which each node stores only its own groups (node/cluster/initial_layout.h), on
+ * simulated clusters with one bucket. */
 #include "standby_fixture.h"
 
-#include "backup/sizes.h"
+#include "features/backup/archive/sizes.h"
 #include "base/array.h"
 
 #define NODES       5

@@ -1,7 +1,7 @@
 /* Server commands where clients of Redis 8 and Valkey 9 expect them: inside MULTI, inside scripts,
  * in ACL rules and in MONITOR. */
 #include "cluster.h"
-#include "node/features/features.h"
+#include "features/features.h"
 #include "node/report/info_fields.h"
 #include "node/loop.h"
 #include "node/replica/log_hooks.h"

@@ -2,8 +2,8 @@
  * tests apply its batches to a storage engine, and compare that with a fresh restore. */
 #include "standby_fixture.h"
 
-#include "backup/replay_batch.h"
-#include "node/features/standby/fetch.h"
+#include "features/backup/archive/replay_batch.h"
+#include "features/backup/standby/fetch.h"
 #include "redis/index/anchor_row.h"
 #include "shard/effects.h"
 #include "shard/entry.h"

@@ -2,8 +2,8 @@
  * outage, and the duration of a forced promotion. Each test prints its figures. */
 #include "standby_fixture.h"
 
-#include "backup/promotion.h"
-#include "node/features/standby/applier.h"
+#include "features/backup/standby/promotion_client.h"
+#include "features/backup/standby/applier.h"
 #include "redis/protocol/reply.h"
 #include "redis/protocol/reply_parse.h"
 

@@ -1,5 +1,5 @@
-/* The lifetimes of idempotency tokens and the limits on their space (docs/internals/tokens.md).
- * Keys a, b, c and d are in four different groups. */
+/* The lifetimes of idempotency tokens and the limits on their space
+ * (src/features/tokens/README.md). Keys a, b, c and d are in four different groups. */
 #include "cluster.h"
 #include "internal_requests.h"
 

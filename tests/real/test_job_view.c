@@ -2,9 +2,9 @@
  * durations. */
 #include "test.h"
 
-#include "cli/job/job_progress.h"
-#include "cli/job/job_result.h"
-#include "cli/job/job_args.h"
+#include "features/jobs/cli/job_progress.h"
+#include "features/jobs/cli/job_result.h"
+#include "features/jobs/cli/job_args.h"
 
 #include <stdlib.h>
 

@@ -2,7 +2,7 @@
 #ifndef SYNOD_TESTS_REDIS_JOB_RECORD_OF_H
 #define SYNOD_TESTS_REDIS_JOB_RECORD_OF_H
 
-#include "job/job_record.h"
+#include "features/jobs/job_record.h"
 
 struct record_fields {
     uint64_t epoch, revision;

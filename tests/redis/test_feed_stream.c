@@ -1,7 +1,7 @@
 /* The rules for reading a feed's stream: rights, protection from clients, retention and gaps. */
 #include "redis/world.h"
 #include "redis/acl/user.h"
-#include "redis/feed/feed_stream.h"
+#include "redis/encoding/feed_stream.h"
 
 #define KEY "__feed__:f"
 #define EXPECT_ERROR(w, line, start)                                                               \

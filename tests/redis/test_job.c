@@ -3,7 +3,7 @@
 #include "redis/world.h"
 #include "base/prng.h"
 #include "redis/internal/db_snapshot.h"
-#include "redis/internal/job.h"
+#include "features/jobs/job.h"
 #include "redis/job_record_of.h"
 #include "redis/internal/participant.h"
 #include "shard/key_layout.h"
@@ -374,7 +374,7 @@ struct model { /* The expected record of one job. */
     struct record_fields at;
 };
 
-/* A literal implementation of the update rule at the top of job/job_state.h. */
+/* A literal implementation of the update rule at the top of features/jobs/job_state.h. */
 static const char *model_record(struct model *t, struct record_fields r, uint64_t base_epoch,
                                 uint64_t base_revision)
 {

@@ -1,13 +1,13 @@
 /* Drives a run of the mode standby (standby.h). */
 #include "sim/standby.h"
 
-#include "backup/catalog.h"
-#include "backup/replay.h"
-#include "backup/sizes.h"
+#include "features/backup/archive/catalog.h"
+#include "features/backup/archive/replay.h"
+#include "features/backup/archive/sizes.h"
 #include "crypto/master_keys.h"
 #include "node/cluster/restored.h"
-#include "node/features/backup/internal.h"
-#include "node/features/standby/applier.h"
+#include "features/backup/node/internal.h"
+#include "features/backup/standby/applier.h"
 #include "shard/effects.h"
 #include "shard/entry.h"
 #include "sim/checkers/commit_log.h"

@@ -2,7 +2,7 @@
  * compares their replies with the real RedisBloom. */
 #include "base/array.h"
 #include "ext/bloom/filter.h"
-#include "redis/feed/redo.h"
+#include "features/feeds/redo.h"
 #include "redis/protocol/reply_parse.h"
 #include "redis/types/dump.h"
 #include "redis/types/value_type.h"

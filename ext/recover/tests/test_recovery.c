@@ -3,13 +3,13 @@
  */
 #include "cluster.h"
 
-#include "backup/catalog.h"
-#include "backup/object_memory.h"
+#include "features/backup/archive/catalog.h"
+#include "object_store/object_memory.h"
 #include "ext/recover/recovery.h"
 #include "base/mem.h"
 #include "base/prng.h"
 #include "node/core/settings.h"
-#include "node/features/backup/coordinator.h"
+#include "features/backup/node/coordinator.h"
 #include "node/replica/replica.h"
 #include "shard/key_layout.h"
 

@@ -3,7 +3,7 @@
 
 #include "node/internal_requests.h"
 #include "node/cluster/restored.h"
-#include "node/features/standby/applier.h"
+#include "features/backup/standby/applier.h"
 #include "redis/command/follow.h"
 #include "redis/index/catalog_row.h"
 #include "shard/effects.h"

@@ -3,7 +3,7 @@
 #include "cli/clock.h"
 #include "cli/commands.h"
 #include "ext/transfer/import/dump_reader.h"
-#include "cli/dump/importer.h"
+#include "cli/importer.h"
 #include "ext/transfer/import/scratch_node.h"
 #include "ext/transfer/migrate/key_copy.h"
 #include "cli/progress.h"

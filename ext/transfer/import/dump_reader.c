@@ -4,7 +4,7 @@
 
 #include "base/array.h"
 #include "cli/options.h"
-#include "job/worker_sandbox.h"
+#include "worker/worker_sandbox.h"
 #include "rdb/module.h"
 #include "redis/command/command.h"
 #include "redis/protocol/resp.h"

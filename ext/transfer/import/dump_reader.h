@@ -1,4 +1,4 @@
-/* Reads a Redis dump (RDB) file in a sandboxed child process (job/worker_sandbox.h), because the
+/* Reads a Redis dump (RDB) file in a sandboxed child process (worker/worker_sandbox.h), because the
  * file is untrusted and its format has some 20 encodings. The child converts the file into commands
  * and sends them over a pipe. The parent accepts only the few commands that create data. */
 #ifndef SYNOD_TRANSFER_DUMP_DUMP_READER_H

@@ -4,10 +4,10 @@
 #include "cli/progress.h"
 #include "cli/clock.h"
 #include "cli/commands.h"
-#include "cli/backup/scratch_dir.h"
+#include "cli/scratch_dir.h"
 #include "ext/transfer/import/aof_replay.h"
 #include "ext/transfer/import/dump_reader.h"
-#include "cli/dump/importer.h"
+#include "cli/importer.h"
 
 #include <stdio.h>
 #include <unistd.h>

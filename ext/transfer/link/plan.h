@@ -9,7 +9,7 @@
 #include "base/buf.h"
 #include "ext/transfer/link/registration.h"
 #include "cli/client.h"
-#include "redis/command/sites.h"
+#include "features/sites/checkpoints.h"
 #include "redis/encoding/stream_rows.h"
 #include "ext/transfer/link/batch.h"
 

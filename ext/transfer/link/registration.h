@@ -1,13 +1,13 @@
-/* Records the position of a link or a mirror at the source of its feed (redis/feed/readers.h), and
- * trims the feed. Delivery does not depend on either, because the source may be too old for them or
- * have a full disk, and the user may lack the right.
+/* Records the position of a link or a mirror at the source of its feed (features/feeds/readers.h),
+ * and trims the feed. Delivery does not depend on either, because the source may be too old for
+ * them or have a full disk, and the user may lack the right.
  *
  * The caller sends each request and passes its reply back. One thread uses a struct at a time. */
 #ifndef SYNOD_TRANSFER_LINK_REGISTRATION_H
 #define SYNOD_TRANSFER_LINK_REGISTRATION_H
 
 #include "cli/client.h"
-#include "redis/feed/readers.h"
+#include "features/feeds/readers.h"
 
 #define REGISTRATION_WARNING                                                                       \
     "delivery continues, but the source has rejected FEED ACK or FEED TRIM, so it may neither "    \

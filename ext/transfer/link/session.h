@@ -11,7 +11,7 @@
 #include "ext/transfer/link/plan.h"
 #include "ext/transfer/link/registration.h"
 #include "ext/transfer/migrate/source.h"
-#include "redis/feed/catalog.h"
+#include "features/feeds/catalog.h"
 
 /* An idle link writes its checkpoint this often, to show its lag and to notice lost writes. */
 #define LINK_HEARTBEAT_MS 5000

@@ -4,7 +4,7 @@
 
 #include "cli/clock.h"
 #include "ext/transfer/import/dump_reader.h"
-#include "cli/dump/importer.h"
+#include "cli/importer.h"
 #include "ext/transfer/migrate/indexes.h"
 #include "ext/transfer/migrate/key_copy.h"
 #include "ring/slot.h"

@@ -2,7 +2,7 @@
 
 #include "cli/clock.h"
 #include "ext/transfer/import/dump_reader.h"
-#include "cli/dump/importer.h"
+#include "cli/importer.h"
 #include "cli/retry_client.h"
 #include "rdb/format.h"
 

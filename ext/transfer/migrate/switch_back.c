@@ -4,7 +4,7 @@
  */
 #include "ext/transfer/migrate/mirror.h"
 
-#include "backup/index.h"
+#include "features/backup/archive/index.h"
 #include "base/array.h"
 #include "cli/clock.h"
 #include "ext/transfer/link/plan.h"

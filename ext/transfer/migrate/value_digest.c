@@ -3,7 +3,7 @@
 #include "ext/transfer/migrate/value_digest.h"
 
 #include "base/hash.h"
-#include "job/worker_sandbox.h"
+#include "worker/worker_sandbox.h"
 #include "json/json.h"
 #include "rdb/read.h"
 

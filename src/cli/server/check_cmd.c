@@ -1,6 +1,6 @@
 /* synod check: tests a node's configuration without starting the node. */
 #include "cli/commands.h"
-#include "backup/target.h"
+#include "object_store/target.h"
 #include "cli/server/addresses.h"
 #include "cli/server/host_file.h"
 #include "cli/server/security.h"

@@ -1,5 +1,5 @@
 #include "cli/server/fetch.h"
-#include "backup/http_client.h"
+#include "object_store/http_client.h"
 #include "cli/server/security.h"
 
 #include <ctype.h>

@@ -1,11 +1,11 @@
 /* Runs a node as a real process: sets up the I/O backend, the storage engine, logging and
  * signals. */
-#include "backup/target.h"
+#include "object_store/target.h"
 #include "base/crash.h"
 #include "base/list.h"
 #include "base/mem.h"
-#include "cli/backup/recover_dir.h"
-#include "cli/backup/restore_dir.h"
+#include "cli/server/recover_dir.h"
+#include "cli/server/restore_dir.h"
 #include "cli/clock.h"
 #include "cli/server/quarantine.h"
 #include "cli/server/bugs.h"

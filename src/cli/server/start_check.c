@@ -1,5 +1,5 @@
 #include "cli/server/start_check.h"
-#include "backup/target.h"
+#include "object_store/target.h"
 #include "base/array.h"
 #include "base/hash.h"
 #include "base/mem.h"

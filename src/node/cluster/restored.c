@@ -7,14 +7,14 @@
  *   0xffff 'p'  the inventory: an applied record (shard/metadata.h) for all slots as a blob, then
  *               objid_base:8 and the hash of the rows:8 for each group of the layout */
 #include "node/cluster/restored.h"
-#include "backup/archive.h"
+#include "features/backup/archive/archive.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "node/cluster/cluster.h"
 #include "node/core/settings.h"
 #include "redis/command/follow.h"
 #include "redis/encoding/object.h"
-#include "redis/internal/standby.h"
+#include "features/backup/standby/state.h"
 #include "redis/index/catalog_row.h"
 #include "shard/key_layout.h"
 

@@ -1,4 +1,4 @@
-/* Starts a new cluster from the rows of a backup (docs/internals/backup.md).
+/* Starts a new cluster from the rows of a backup (src/features/backup/README.md).
  *
  * `synod restore` fills the storage engine of each initial node with the rows of a restore point,
  * and calls restored_prepare. That removes the state which belonged to the old cluster, and stores
@@ -6,9 +6,9 @@
  * the node creates its initial replicas over the rows, deletes the slots of all other groups, and
  * deletes the inventory. No rows cross the network.
  *
- * If the restore has planned the new cluster's layout (backup/initial_layout.h), the engine has
- * only the node's own groups, and the cluster starts with that layout. Otherwise the engine has all
- * rows, and suits any node of any new cluster.
+ * If the restore has planned the new cluster's layout (node/cluster/initial_layout.h), the engine
+ * has only the node's own groups, and the cluster starts with that layout. Otherwise the engine has
+ * all rows, and suits any node of any new cluster.
  *
  * The replicas of a group must start with identical rows. The origin therefore has a fingerprint of
  * the restore point, the layout and the rows that all nodes have. It is part of the new cluster's
@@ -22,7 +22,7 @@
 #ifndef SYNOD_NODE_CLUSTER_RESTORED_H
 #define SYNOD_NODE_CLUSTER_RESTORED_H
 
-#include "backup/initial_layout.h"
+#include "node/cluster/initial_layout.h"
 #include "shard/metadata.h"
 
 struct restored_point {

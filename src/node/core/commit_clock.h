@@ -1,5 +1,5 @@
 /* The hybrid logical clock (Kulkarni et al., "Logical Physical Clocks", 2014) from which a leader
- * takes the commit timestamps of log entries (shard/entry.h, docs/internals/backup.md).
+ * takes the commit timestamps of log entries (shard/entry.h, src/features/backup/README.md).
  *
  * The clock is at least every timestamp that this node has issued, applied, read from a replica's
  * record or received from a peer. The wall clock enters it only when a timestamp is issued, so a

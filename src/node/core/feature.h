@@ -1,10 +1,10 @@
 /* The table through which the core calls a feature, such as backup or jobs. A feature is a folder
- * in src/node/features. It uses the core and no other feature, and the core knows it only as a row
+ * in src/features. It uses the core and no other feature, and the core knows it only as a row
  * of node/features.c. An extension, in ext/, has the same table. docs/internals/extensions.md lists
  * the steps.
  *
  * Every field of a table is optional. The core calls the features in the order of their ids
- * (node/features/features.h), and then the extensions in the order of ext/meson.build.
+ * (features/features.h), and then the extensions in the order of ext/meson.build.
  *
  * A feature's state is private. It keeps a pointer to it in n->feature[id], and one for each group
  * in g->feature[id]. The core sets both to NULL at first, and never follows them. Each connection
@@ -51,7 +51,8 @@ struct reported_master {
     bool reachable;
 };
 
-/* The tickets that order the uploads to a backup (docs/internals/backup-archive.md#pruning). */
+/* The tickets that order the uploads to a backup (src/features/backup/archive/README.md#pruning).
+ */
 struct archive_tickets {
     uint64_t unissued;      /* no upload that has begun has this one or a higher one */
     uint64_t lowest_stored; /* all objects with lower ones have been deleted */

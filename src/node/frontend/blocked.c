@@ -23,7 +23,7 @@
  * has already taken an item still gets its reply, because a half-closed client can read it.
  *
  * A command with an idempotency token stores nothing until it gets data or times out. See "Blocking
- * commands" in docs/internals/tokens.md. */
+ * commands" in src/features/tokens/README.md. */
 #include "node/frontend/frontend.h"
 #include "node/cluster/cluster.h"
 #include "node/core/rtt.h"

@@ -1,5 +1,5 @@
 /* RESTORE, on the node that the client is connected to. The payload is untrusted, so a separate
- * worker process (job/restore_worker.h) converts it into the commands that rebuild the value
+ * worker process (worker/restore_worker.h) converts it into the commands that rebuild the value
  * (redis/types/dump.h). Meanwhile the client's command stays in its input buffer, and is parsed
  * again afterwards, as for scripts. The RESTOREs that are pipelined behind it are decoded with it,
  * so that they can share a commit.
@@ -7,7 +7,7 @@
  * A RESTORE that a script calls is decoded in the same way, on the node that runs the script. The
  * script sleeps meanwhile (struct view_pause). */
 #include "base/mem.h"
-#include "job/restore_worker.h"
+#include "worker/restore_worker.h"
 #include "node/frontend/frontend.h"
 #include "node/router/window.h"
 #include "rdb/read.h"

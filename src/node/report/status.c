@@ -23,7 +23,7 @@ void status_report(struct node *n, struct wire_report *r)
     struct wal_stats s;
     wal_stats(n->wal, &s);
     /* The uptime excludes the recovery, because peers infer from it how long this node has had to
-     * read its backup target (features/standby/promotion.c). */
+     * read its backup target (features/backup/standby/promotion.c). */
     bool serves = n->lifecycle.started && n->now > n->lifecycle.listening_at;
     *r = (struct wire_report){
         .wal_bytes = s.segments * n->config.wal_segment_bytes + s.retained_bytes,

@@ -26,7 +26,7 @@
 #include "redis/command/tables.h"
 #include "shard/key_layout.h"
 #include "node/router/leader_receipts.h"
-#include "redis/internal/erase.h"
+#include "features/erasure/erase.h"
 
 #include <stdio.h>
 

@@ -49,7 +49,7 @@ enum wire_type {
     WIRE_SNAP_BEGIN,   /* from a group's leader: a snapshot for the receiver's replica follows */
     WIRE_SNAP_CHUNK,
     WIRE_SNAP_ACK, /* the receiver's progress in a snapshot transfer */
-    WIRE_JOB,      /* a job_msg (node/features/jobs/jobs.h) */
+    WIRE_JOB,      /* a job_msg (features/jobs/node/jobs.h) */
     WIRE_CHUNK,    /* part of a large frame: position and bytes (node/wire/chunking.h) */
     WIRE_AUTH,     /* proof of the cluster secret, before HELLO or JOIN (peer_auth.h) */
     WIRE_PUBSUB,   /* subscriptions and messages (frontend/pubsub/pubsub_bus.c) */
@@ -59,14 +59,14 @@ enum wire_type {
     WIRE_PROBE,    /* replaces HELLO for a node that looks for a cluster (cluster/seeds.c) */
     WIRE_SEED,     /* reply to PROBE */
     WIRE_CLOCK,    /* commit_ts:8, the sender's commit clock (core/peer.c) */
-    WIRE_BACKUP,   /* a message of node/features/backup/message.h */
-    WIRE_ROLE,     /* a report of node/features/standby/promotion.h */
+    WIRE_BACKUP,   /* a message of features/backup/node/message.h */
+    WIRE_ROLE,     /* a report of features/backup/standby/promotion.h */
     WIRE_TXN,      /* whether a transaction has ended (coordinator/commit/txn_recover.c) */
     WIRE_TIME,     /* requests a reading of the receiver's clock (cluster/clock_sync.c) */
     WIRE_TIME_REPLY,
-    WIRE_ERASURE,    /* a poll or its answer (node/features/erasure/erasure.c) */
+    WIRE_ERASURE,    /* a poll or its answer (features/erasure/erasure.c) */
     WIRE_RECEIPTS,   /* a query for receipts or its answer (node/router/in_doubt.h) */
-    WIRE_TOKENS,     /* the space that idempotency tokens use (node/features/tokens/tokens.c) */
+    WIRE_TOKENS,     /* the space that idempotency tokens use (features/tokens/tokens.c) */
     WIRE_CODE,       /* Lua code for later commands (node/wire/code_table.h) */
     WIRE_CODE_LIMIT, /* bytes:4, the size of the sender's table for such code */
     WIRE_ATTACHMENT, /* the receipts of an entry that follows (node/replica/attachments.h) */

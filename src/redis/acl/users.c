@@ -1,7 +1,7 @@
 #include "redis/acl/users.h"
 #include "base/mem.h"
 #include "redis/internal/cluster_map_rows.h"
-#include "redis/internal/role.h"
+#include "features/backup/standby/role.h"
 
 #define FAIL(...) (buf_printf(error, __VA_ARGS__), false)
 

@@ -5,7 +5,7 @@
 #include "base/hash.h"
 #include "redis/command/tables.h"
 #include "redis/encoding/stream_rows.h"
-#include "redis/internal/standby.h"
+#include "features/backup/standby/state.h"
 #include "shard/key_layout.h"
 
 #define ERR_BAD                                                                                    \

@@ -8,7 +8,7 @@
  * leader therefore knows the mode from its own log. A run of the mode is one odd epoch. A write of
  * an attached connection carries the epoch of its run, and needs a group with exactly that epoch.
  *
- * A standby (redis/internal/standby.h) uses the same mode. Its epochs have flags
+ * A standby (features/backup/standby/state.h) uses the same mode. Its epochs have flags
  * (shard/follow_epoch.h). Its transactions carry FOLLOW_STANDBY in place of a run's epoch, and
  * replace the epoch of all groups at once.
  *

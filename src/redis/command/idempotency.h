@@ -9,7 +9,8 @@
  * Nodes send such a request to each other as SYNOD ONCE token [PX ms | PXAT ms] request..., where
  * the request is a write command with its arguments, or a packed MULTI/EXEC transaction
  * (redis/command/multi.h). A request that adds no data is sent as SYNOD ONCE-FREE, which a full
- * disk admits, and which may use the reserve above the limit on tokens (docs/internals/tokens.md).
+ * disk admits, and which may use the reserve above the limit on tokens
+ * (src/features/tokens/README.md).
  *
  * Only the owner (user and database) of the record (token_rows.h) gets the reply. The record's
  * fingerprint is a hash of the request's arguments, and detects a token that is reused for a

@@ -5,7 +5,7 @@
 #include "redis/acl/user.h"
 #include "redis/command/key_spec.h"
 #include "redis/encoding/stream_rows.h"
-#include "redis/internal/job.h"
+#include "features/jobs/job.h"
 #include "shard/key_layout.h"
 #include "redis/protocol/reply_parse.h"
 

@@ -4,9 +4,9 @@
 #include "redis/internal/db_snapshot.h"
 #include "base/array.h"
 #include "redis/command/follow.h"
-#include "redis/command/migrate_args.h"
+#include "features/export/migrate_args.h"
 #include "redis/command/tables.h"
-#include "redis/feed/readers.h"
+#include "features/feeds/readers.h"
 #include "ring/ring.h"
 
 #define LOCAL LOCAL_COMMAND

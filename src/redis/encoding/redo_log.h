@@ -1,5 +1,5 @@
 /* A redo log lists commands that repeat a change of one key on a Redis server. Feeds with the
- * option COMMANDS report them (redis/feed/redo.h).
+ * option COMMANDS report them (features/feeds/redo.h).
  *
  * Each command is its name (blob), the number of its arguments (varint), and those as blobs. The
  * key is left out. It belongs after the name, which may be two words, such as "XGROUP CREATE".

@@ -90,7 +90,7 @@ struct stream {
     struct buf key, value;
 };
 
-/* Keys with this prefix name the streams of change feeds (redis/feed/feed_stream.h). */
+/* Keys with this prefix name the streams of change feeds (redis/encoding/feed_stream.h). */
 #define STREAM_FEED_PREFIX KEYS_HIDDEN_PREFIX
 static inline bool stream_key_is_feed(struct bytes key)
 {

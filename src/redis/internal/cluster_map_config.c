@@ -2,7 +2,7 @@
  * client's node has validated the names and values (node/frontend/config.c). */
 #include "redis/acl/users.h"
 #include "redis/internal/cluster_map_rows.h"
-#include "redis/internal/role.h"
+#include "features/backup/standby/role.h"
 #include "ring/parameters.h"
 
 /* Changes the password of the default user, if the command has the arguments for that. Returns

@@ -4,7 +4,7 @@
 #include "paxos/msg.h"
 #include "base/array.h"
 #include "base/assert.h"
-#include "redis/internal/job_rows.h"
+#include "features/jobs/job_rows.h"
 #include "redis/internal/cluster_map_rows.h"
 #include "redis/internal/participant.h"
 #include "redis/command/follow.h"

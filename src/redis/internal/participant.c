@@ -4,7 +4,7 @@
 #include "redis/internal/staged_copy.h"
 #include "base/array.h"
 #include "base/assert.h"
-#include "redis/internal/job.h"
+#include "features/jobs/job.h"
 #include "redis/command/database.h"
 #include "redis/command/follow.h"
 #include "redis/command/multi.h"

@@ -165,7 +165,7 @@ static inline uint16_t txn_slot(const struct colocation *rules, enum lock_mode m
 }
 /* Writes the storage key of the internal record that the command uses in addition to its Redis
  * keys: that of an idempotency token (redis/command/idempotency.h) or of a job
- * (redis/internal/job.h). A transaction locks this record, and a command outside a transaction
+ * (features/jobs/job.h). A transaction locks this record, and a command outside a transaction
  * waits for that lock. Returns false if the command uses no such record. */
 bool txn_row_key(const struct colocation *rules, const struct command *c, const struct cmd_args *a,
                  struct buf *out);

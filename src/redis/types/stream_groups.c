@@ -5,7 +5,7 @@
 #include "base/array.h"
 #include "redis/types/stream_info.h"
 #include "redis/types/stream_nack.h"
-#include "redis/feed/feed_stream.h"
+#include "redis/encoding/feed_stream.h"
 #include "redis/command/tables.h"
 
 #define TEXT(bytes) (int)(bytes).size, (const char *)(bytes).data

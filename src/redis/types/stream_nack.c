@@ -1,5 +1,5 @@
 #include "redis/types/stream_nack.h"
-#include "redis/feed/feed_stream.h"
+#include "redis/encoding/feed_stream.h"
 
 #define TEXT(bytes) (int)(bytes).size, (const char *)(bytes).data
 

@@ -4,7 +4,7 @@
 #include "base/assert.h"
 #include "redis/command/args.h"
 #include "redis/command/blocking.h"
-#include "redis/feed/feed_stream.h"
+#include "redis/encoding/feed_stream.h"
 #include "redis/command/tables.h"
 #include "ring/ring.h"
 

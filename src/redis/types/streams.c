@@ -3,7 +3,7 @@
 #include "base/array.h"
 #include "base/hash.h"
 #include "redis/command/args.h"
-#include "redis/feed/feed_stream.h"
+#include "redis/encoding/feed_stream.h"
 #include "redis/command/tables.h"
 #include "redis/types/stream_dump.h"
 #include "redis/types/value_type.h"

@@ -8,7 +8,7 @@
 #define SYNOD_REDIS_TYPES_VALUE_TYPE_H
 
 #include "base/extension.h"
-#include "job/records.h"
+#include "features/jobs/records.h"
 #include "redis/encoding/object.h"
 
 /* The meaning of a value's *items*, the byte strings that represent it in snapshots and jobs. */
@@ -80,7 +80,7 @@ struct value_type {
      * entry_is_valid checks each row, and bytes_are_valid checks the inline bytes. */
     uint8_t number; /* its enum object_type */
     /* Appends the commands that create the value to a redo log, as redo_put_value does
-     * (redis/feed/redo.h), but without the deletion and the expiry. */
+     * (features/feeds/redo.h), but without the deletion and the expiry. */
     uint64_t (*put_commands)(struct view *v, const struct object *o, uint64_t from,
                              size_t bytes_max, struct buf *log);
 };

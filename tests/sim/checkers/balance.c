@@ -3,7 +3,7 @@
  *
  * Also checks throughout a run that the balancer does not undo an operator's request. */
 #include "node/cluster/cluster.h"
-#include "node/features/backup/internal.h"
+#include "features/backup/node/internal.h"
 #include "sim/lanes.h"
 #include "sim/members.h"
 

@@ -3,7 +3,7 @@
 #include "base/array.h"
 #include "node/core/core.h"
 #include "node/replica/group.h"
-#include "redis/internal/job_rows.h"
+#include "features/jobs/job_rows.h"
 #include "redis/internal/participant.h"
 #include "shard/effects.h"
 #include "sim/standby.h"
@@ -212,7 +212,7 @@ static void check_flush(struct sim *s, uint32_t id, struct logged_group *g, stru
             g->written_ms[__builtin_ctzll(keys_database_bit(e.key))] = ms;
 }
 
-/* Notes the row that records a job's end (redis/internal/job.h). */
+/* Notes the row that records a job's end (features/jobs/job.h). */
 static void on_job_row(struct commit_log *l, struct bytes key)
 {
     SCOPED_BUF ended = {0};

@@ -1,9 +1,9 @@
 #include "sim/checkers/restore_points.h"
 
-#include "backup/data_object.h"
-#include "backup/plan.h"
-#include "backup/replay.h"
-#include "backup/verify.h"
+#include "features/backup/archive/data_object.h"
+#include "features/backup/archive/plan.h"
+#include "features/backup/archive/replay.h"
+#include "features/backup/archive/verify.h"
 #include "node/core/core.h"
 #include "shard/entry.h"
 #include "sim/checkers/cut_model.h"

@@ -11,7 +11,7 @@
 #ifndef SYNOD_SIM_CHECKERS_RESTORE_POINTS_H
 #define SYNOD_SIM_CHECKERS_RESTORE_POINTS_H
 
-#include "backup/catalog.h"
+#include "features/backup/archive/catalog.h"
 #include "base/prng.h"
 
 struct engine;

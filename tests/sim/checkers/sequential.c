@@ -4,7 +4,7 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "job/restore_worker.h"
+#include "worker/restore_worker.h"
 #include "rdb/read.h"
 #include "redis/types/value_type.h"
 #include "redis/command/scan_txn.h"

@@ -4,7 +4,7 @@
 #include "node/groups/groups.h"
 #include "redis/encoding/object.h"
 #include "redis/internal/participant.h"
-#include "redis/internal/standby.h"
+#include "features/backup/standby/state.h"
 #include "shard/effects.h"
 #include "sim/checkers/cut_model.h"
 #include "sim/standby.h"

@@ -4,7 +4,7 @@
  * configuration, and run on further hosts that no client knows. They restart often, and outlast the
  * fault phase, because a copy is no fault that the originals may suffer from (G38). The run fails
  * if a member admits a clone, if a twin joins, or if either changes the backup. */
-#include "backup/object_store.h"
+#include "object_store/object_store.h"
 #include "crypto/keyring.h"
 #include "node/core/core.h"
 #include "sim/faults/nemesis.h"

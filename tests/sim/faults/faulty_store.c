@@ -1,6 +1,6 @@
 #include "sim/faults/faulty_store.h"
 
-#include "backup/object_memory.h"
+#include "object_store/object_memory.h"
 #include "sim/members.h"
 
 #include <inttypes.h>

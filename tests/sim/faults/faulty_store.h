@@ -1,12 +1,12 @@
 /* The object store of a simulated cluster, with a schedule of faults. Each node has its own
- * connection to one bucket in memory (backup/object_memory.h). In the fault phase, the store
+ * connection to one bucket in memory (object_store/object_memory.h). In the fault phase, the store
  * becomes unreachable, slow or unreliable for one node or for all: calls fail, replies are lost,
  * and puts and deletes take effect after they have failed. On request, it also loses and alters
  * objects, and a second writer claims the archive. */
 #ifndef SYNOD_SIM_FAULTS_FAULTY_STORE_H
 #define SYNOD_SIM_FAULTS_FAULTY_STORE_H
 
-#include "backup/catalog.h"
+#include "features/backup/archive/catalog.h"
 
 struct sim;
 struct faulty_store;

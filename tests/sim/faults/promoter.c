@@ -2,7 +2,7 @@
  * A planned promotion is usually followed by one back. Around each command that changes a role,
  * nodes of either cluster may crash, or the operator's command may be killed and begun again,
  * sometimes after an attempt to abandon the promotion. */
-#include "backup/promotion.h"
+#include "features/backup/standby/promotion_client.h"
 #include "redis/protocol/reply.h"
 #include "shard/entry.h"
 #include "sim/checkers/commit_log.h"

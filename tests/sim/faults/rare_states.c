@@ -3,7 +3,7 @@
  * that has it. The chance falls with the number of times that the run has had the same set of
  * activities, so that elections do not crowd out the rarer ones. testing.md compares this strategy
  * with faults at random times alone. */
-#include "node/features/erasure/erasure.h"
+#include "features/erasure/erasure.h"
 #include "node/groups/repair.h"
 #include "sim/faults/nemesis.h"
 

@@ -1,7 +1,7 @@
 #include "sim/workloads/backup.h"
 
 #include "crypto/master_keys.h"
-#include "node/features/backup/internal.h"
+#include "features/backup/node/internal.h"
 #include "node/core/core.h"
 #include "redis/encoding/object.h"
 #include "sim/checkers/commit_log.h"

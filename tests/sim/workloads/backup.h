@@ -8,8 +8,8 @@
  * W2. A restore point includes the transactions that were acknowledged before it, and none that was
  *     sent after it, up to the largest error of any node's clock. FLUSHALL may reset the counters.
  * W3. The archive has no gap, unless the log limit is small, a disk has lost data, a nearly full
- *     disk needed the log's space (docs/internals/backup.md), or a node has exited while it was
- *     removing a replica that was moved or merged away. A loss of data or of a replica's log
+ *     disk needed the log's space (src/features/backup/README.md), or a node has exited while it
+ * was removing a replica that was moved or merged away. A loss of data or of a replica's log
  *     excuses no further gap once the archive has a restore point after it.
  * W4. Without faults, every entry soon has a restore point. With a small log limit, this is
  *     required only after the clients have stopped.

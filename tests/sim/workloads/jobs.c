@@ -1,7 +1,7 @@
 #include "sim/workloads/jobs_internal.h"
 #include "base/array.h"
 #include "node/core/core.h"
-#include "node/features/jobs/jobs.h"
+#include "features/jobs/node/jobs.h"
 #include "sim/checkers/commit_log.h"
 #include "sim/faults/wrong_clocks.h"
 

@@ -1,6 +1,6 @@
 /* Checks the replies that a job client receives and chooses its next request. */
 #include "sim/workloads/jobs_internal.h"
-#include "job/records.h"
+#include "features/jobs/records.h"
 #include "sim/workloads/general.h"
 
 static bool text_is(struct bytes t, const char *word)
@@ -91,7 +91,8 @@ static bool take_scan(struct job_workload *k, struct job_client *w, struct bytes
         w->split_at++;
         w->tries = 0;
     }
-    /* The model cannot predict how many map calls a large collection gets (job/lua_task.h). */
+    /* The model cannot predict how many map calls a large collection gets
+     * (features/jobs/task/lua_task.h). */
     if (has_parts || w->split_at == w->splits) job_client_scan_ended(w, !has_parts);
     return true;
 }

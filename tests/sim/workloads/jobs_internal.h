@@ -4,7 +4,7 @@
 #ifndef SYNOD_SIM_WORKLOADS_JOBS_INTERNAL_H
 #define SYNOD_SIM_WORKLOADS_JOBS_INTERNAL_H
 
-#include "job/spec.h"
+#include "features/jobs/spec.h"
 #include "sim/workloads/bank.h"
 #include "sim/workloads/client.h"
 #include "sim/workloads/jobs.h"

@@ -2,7 +2,7 @@
  * Afterwards nothing may remain except the output keys of jobs that succeeded. */
 #include "sim/workloads/jobs_internal.h"
 #include "sim/workloads/general.h"
-#include "node/features/jobs/jobs.h"
+#include "features/jobs/node/jobs.h"
 
 #define TTL_JOBS (600 * 1000) /* in ms; a snapshot with a longer TTL was created by a job */
 

@@ -2,7 +2,7 @@
 
 #include "redis/encoding/object.h"
 #include "redis/internal/participant.h"
-#include "redis/internal/standby.h"
+#include "features/backup/standby/state.h"
 #include "shard/effects.h"
 #include "shard/entry.h"
 #include "shard/key_layout.h"

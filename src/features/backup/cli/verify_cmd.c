@@ -1,0 +1,152 @@
+/* `synod backup verify`: checks every object of an archive, and then rehearses a restore from each
+ * full backup. */
+#include "features/backup/archive/replay.h"
+#include "features/backup/archive/verify.h"
+#include "features/backup/cli/backup_cmd.h"
+#include "cli/scratch_dir.h"
+#include "cli/progress.h"
+#include "crypto/key_source.h"
+#include "crypto/keyring.h"
+
+#include <inttypes.h>
+
+#define SCRATCH_CACHE_BYTES (32u << 20)
+
+static void show_problem(void *ctx, const char *text)
+{
+    progress_end(ctx, false);
+    puts(text);
+}
+
+static bool show_checking(void *ctx, const struct verify_totals *t)
+{
+    char size[BACKUP_BYTES_SIZE];
+    uint64_t total = t->bytes_estimate > t->bytes ? t->bytes_estimate : t->bytes;
+    progress_update(ctx, t->bytes, total + 1, "%" PRIu64 " objects, %s", t->indexes + t->objects,
+                    backup_bytes_format(t->bytes, size));
+    return true;
+}
+
+static bool show_replaying(void *ctx, uint64_t done_bytes, uint64_t total_bytes)
+{
+    char size[BACKUP_BYTES_SIZE];
+    progress_update(ctx, done_bytes, total_bytes, "%s", backup_bytes_format(done_bytes, size));
+    return true;
+}
+
+/* Returns the restore point up to which fulls[i] is replayed. That is the first point of the next
+ * full backup, so that the log is replayed only once. */
+static int64_t rehearsal_point(const struct catalog_full *fulls, uint32_t count, uint32_t i)
+{
+    for (uint32_t next = i + 1; next < count; next++)
+        if (full_is_restorable(&fulls[next]) && fulls[next].from_ms >= fulls[i].from_ms &&
+            fulls[next].from_ms <= fulls[i].to_ms)
+            return fulls[next].from_ms;
+    return fulls[i].to_ms;
+}
+
+/* Replays into a scratch engine, so that the values can be checked. Returns false with a message in
+ * result->error. */
+static bool replay_to_scratch(struct replay_options options, struct replay_result *result)
+{
+    struct scratch_dir dir;
+    if (!scratch_dir_create(&dir)) {
+        snprintf(result->error, sizeof result->error,
+                 "there is no scratch space; set TMPDIR, or add --shallow");
+        return false;
+    }
+    struct engine_rocks_options rocks = {.path = dir.path,
+                                         .cache_bytes = SCRATCH_CACHE_BYTES,
+                                         .keyring = keyring_new_temporary(crypto_system_random()),
+                                         .small_reserve = true};
+    options.engine = engine_rocks_open(&rocks, result->error, sizeof result->error);
+    options.checks_values = true;
+    bool restored = options.engine && replay_run(&options, result);
+    if (options.engine) engine_close(options.engine);
+    keyring_free(rocks.keyring);
+    scratch_dir_remove(&dir);
+    return restored;
+}
+
+/* Also runs after damage was found, to show which full backups are still usable. Returns the
+ * number that are not. */
+static uint32_t rehearse_restores(const struct catalog *c, bool shallow)
+{
+    uint32_t count, failed = 0;
+    const struct catalog_full *fulls = catalog_fulls(c, &count);
+    for (uint32_t i = 0; i < count; i++) {
+        if (!full_is_restorable(&fulls[i])) continue;
+        char time[BACKUP_TIME_SIZE];
+        struct progress_bar bar;
+        struct replay_result result;
+        struct replay_options options = {.catalog = c,
+                                         .to_ms = rehearsal_point(fulls, count, i),
+                                         .full = fulls[i].id,
+                                         .checks_versions = true,
+                                         .progress = show_replaying,
+                                         .ctx = &bar};
+        progress_begin(&bar, stderr, "replaying");
+        fflush(stdout);
+        bool restored =
+            shallow ? replay_run(&options, &result) : replay_to_scratch(options, &result);
+        progress_end(&bar, false);
+        printf("Full backup %" PRIu64 " %s be restored to %s%s%s.\n", fulls[i].id,
+               restored ? "can" : "cannot", backup_time_format(options.to_ms, time),
+               restored ? "" : ": ", restored ? "" : result.error);
+        failed += !restored;
+    }
+    return failed;
+}
+
+/* Objects that a prune has deleted since the catalog was loaded look like missing ones. */
+static bool was_pruned(const struct catalog *c)
+{
+    struct catalog *fresh;
+    struct object_error error;
+    if (catalog_load(catalog_archive(c), &fresh, &error) != ARCHIVE_OK) return false;
+    struct archive_floor before = catalog_floor(c), after = catalog_floor(fresh);
+    catalog_free(fresh);
+    return after.index > before.index || after.ticket > before.ticket;
+}
+
+static int verify_catalog(const struct catalog *c, bool shallow)
+{
+    struct progress_bar bar;
+    struct verify_totals t;
+    struct object_error error;
+    char size[BACKUP_BYTES_SIZE];
+    progress_begin(&bar, stderr, "checking");
+    enum archive_result result =
+        archive_verify(c, &(struct verify_hooks){show_problem, show_checking, &bar}, &t, &error);
+    progress_end(&bar, false);
+    if (result != ARCHIVE_OK && result != ARCHIVE_DAMAGED)
+        return cli_fail("the verification is incomplete: %s", error.text);
+    printf("Checked %" PRIu64 " indexes and %" PRIu64 " data objects (%s), with %" PRIu64
+           " rows and %" PRIu64 " log entries.\n",
+           t.indexes, t.objects, backup_bytes_format(t.bytes, size), t.rows, t.entries);
+    if (result == ARCHIVE_OK && (result = catalog_check_newest(c, &error)) != ARCHIVE_OK)
+        puts(error.text);
+    bool failed = rehearse_restores(c, shallow) > 0 || result != ARCHIVE_OK;
+    fflush(stdout);
+    if (failed && was_pruned(c))
+        return cli_fail("the backup was pruned during the verification, which may explain the "
+                        "missing objects; verify it again");
+    if (failed)
+        return cli_fail(
+            "the backup failed the verification; if the cluster still runs, take a new "
+            "one with `synod backup create`; the damage is reported until it is pruned");
+    if (!catalog_status(c).restorable_ms)
+        return cli_fail("the backup has no restore point, because no full backup has been "
+                        "completed; check INFO backup on a node");
+    printf("Backup %016" PRIx64 " is intact.\n", catalog_archive(c)->cluster);
+    return EXIT_DONE;
+}
+
+int backup_verify(const struct backup_request *q)
+{
+    struct backup_source source;
+    int status = backup_source_open(q->command, &q->args, &source);
+    if (status == EXIT_DONE) status = verify_catalog(source.catalog, q->shallow);
+    backup_source_close(&source);
+    return status;
+}

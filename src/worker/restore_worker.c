@@ -1,0 +1,149 @@
+#include "worker/restore_worker.h"
+
+#include "base/mem.h"
+#include "worker/fork_server.h"
+#include "features/jobs/task/worker.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <signal.h>
+#include <sys/socket.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+enum { TIMEOUT_S = 20, PAYLOADS_MAX = 1000 };
+
+struct restore_worker {
+    struct fork_server *fork_server;
+    pthread_mutex_t mutex;
+    pid_t pid; /* 0 if no worker process is running. */
+    int fd;
+    unsigned payloads;
+};
+
+struct restore_worker *restore_worker_new(struct fork_server *n)
+{
+    struct restore_worker *u = mem_zalloc(sizeof *u);
+    u->fork_server = n;
+    pthread_mutex_init(&u->mutex, NULL);
+    return u;
+}
+
+static void process_stop(struct restore_worker *u)
+{
+    if (!u->pid) return;
+    (void)close(u->fd);
+    (void)kill(u->pid, SIGKILL);
+    while (waitpid(u->pid, NULL, 0) < 0 && errno == EINTR) continue;
+    u->pid = 0;
+}
+
+void restore_worker_free(struct restore_worker *u)
+{
+    if (!u) return;
+    process_stop(u);
+    pthread_mutex_destroy(&u->mutex);
+    mem_free(u);
+}
+
+static bool process_start(struct restore_worker *u)
+{
+    const struct timeval timeout = {.tv_sec = TIMEOUT_S};
+    char error[WORKER_ERROR_MAX];
+    int pair[2];
+    if (u->pid && u->payloads < PAYLOADS_MAX) return true;
+    process_stop(u);
+    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair)) return false;
+    pid_t pid = fork_server_spawn(u->fork_server, pair[1], -1, error, sizeof error);
+    (void)close(pair[1]);
+    bool good = pid > 0 &&
+                setsockopt(pair[0], SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout) == 0 &&
+                setsockopt(pair[0], SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof timeout) == 0;
+    u->pid = pid > 0 ? pid : 0;
+    u->fd = pair[0];
+    u->payloads = 0;
+    if (!good && u->pid) process_stop(u);
+    if (pid <= 0) (void)close(pair[0]);
+    return good;
+}
+
+static bool send_all(int fd, struct bytes s)
+{
+    while (s.size) {
+        ssize_t n = send(fd, s.data, s.size, MSG_NOSIGNAL);
+        if (n < 0 && errno == EINTR) continue;
+        if (n <= 0) return false;
+        s = bytes_of(s.data + n, s.size - (size_t)n);
+    }
+    return true;
+}
+
+static bool receive_all(int fd, uint8_t *to, size_t size)
+{
+    while (size) {
+        ssize_t n = recv(fd, to, size, 0);
+        if (n < 0 && errno == EINTR) continue;
+        if (n <= 0) return false;
+        to += n;
+        size -= (size_t)n;
+    }
+    return true;
+}
+
+/* Sends one payload and receives the reply, in the frame format of worker.h. */
+static enum restore_worker_result exchange(struct restore_worker *u, struct bytes payload,
+                                           struct rdb_options options, struct buf *out)
+{
+    struct buf head = {0};
+    uint8_t reply[5];
+    buf_u32(&head, (uint32_t)(1 + 8 + 2 + payload.size));
+    buf_u8(&head, WORKER_RESTORE);
+    buf_u64(&head, (uint64_t)options.now_ms);
+    buf_u8(&head, options.exact_streams);
+    buf_u8(&head, options.plain_sets);
+    bool sent = send_all(u->fd, buf_bytes(&head)) && send_all(u->fd, payload);
+    buf_deinit(&head);
+    if (!sent || !receive_all(u->fd, reply, sizeof reply)) return RESTORE_WORKER_E_PROCESS;
+    struct reader r = reader_of(bytes_of(reply, sizeof reply));
+    uint32_t size = reader_u32(&r);
+    bool is_reply = reply[4] == WORKER_OUT || reply[4] == WORKER_ERROR;
+    if (!is_reply || size == 0 || size > WORKER_FRAME_MAX) return RESTORE_WORKER_E_PROCESS;
+    size_t from = out->size;
+    if (!receive_all(u->fd, buf_reserve(out, size), size - 1)) return RESTORE_WORKER_E_PROCESS;
+    out->size += size - 1;
+    if (reply[4] == WORKER_OUT) return RESTORE_WORKER_OK;
+    out->size = from;
+    return RESTORE_WORKER_E_FORMAT;
+}
+
+/* If a fresh process dies on its first payload, the payload is the cause. An older process may have
+ * died for another reason, so the payload is retried in a fresh one. */
+static enum restore_worker_result parse_in_process(struct restore_worker *u, struct bytes payload,
+                                                   struct rdb_options options, struct buf *out)
+{
+    for (;;) {
+        if (!process_start(u)) return RESTORE_WORKER_E_PROCESS;
+        bool first = u->payloads++ == 0;
+        errno = 0;
+        enum restore_worker_result result = exchange(u, payload, options, out);
+        if (result != RESTORE_WORKER_E_PROCESS) return result;
+        bool timed_out = errno == EAGAIN; /* a worker has idle priority, so it can starve */
+        process_stop(u);
+        if (timed_out) return RESTORE_WORKER_E_PROCESS;
+        if (first) return RESTORE_WORKER_E_FORMAT;
+    }
+}
+
+enum restore_worker_result restore_worker_parse(struct restore_worker *u, struct bytes payload,
+                                                struct rdb_options options, struct buf *out)
+{
+    char error[RDB_ERROR_MAX];
+    if (!u->fork_server)
+        return rdb_payload_commands(payload, options, RESTORE_WORKER_OUTPUT_MAX, out, error)
+                   ? RESTORE_WORKER_OK
+                   : RESTORE_WORKER_E_FORMAT;
+    pthread_mutex_lock(&u->mutex);
+    enum restore_worker_result result = parse_in_process(u, payload, options, out);
+    pthread_mutex_unlock(&u->mutex);
+    return result;
+}
