@@ -107,6 +107,9 @@ sim_modes = []       # their modes,
 sim_common_cases = [] # the events that 100 seeds must include,
 sim_runs = {}        # and their fixed seeds (tests/sim/seeds)
 subdir('tests')
+foreach name : ['backup', 'erasure', 'eviction', 'export', 'feeds', 'jobs', 'no_indexer', 'tokens']
+  subdir('src/features' / name / 'tests')
+endforeach
 foreach name : extensions
   if fs.exists('ext' / name / 'tests/meson.build')
     subdir('ext' / name / 'tests')

@@ -126,13 +126,13 @@ $(BUILD)/kubernetes: | $(BUILD)/build.ninja
 
 BACKUP_TEST = PATH="$$PATH:$(CURDIR)/$(BUILD)/s3-servers/bin" /usr/bin/python3
 job-backup: program $(BUILD)/s3-servers ## Test backups against MinIO and SeaweedFS (needs micromamba)
-	@ninja -C $(BUILD) tests/backup/unit tests/backup/object_drive
+	@ninja -C $(BUILD) tests/object_store/unit tests/object_store/object_drive
 	$(BACKUP_TEST) tests/real/object_stores.py $(SYNOD) --long --io epoll
 	$(BACKUP_TEST) tests/real/encryption.py $(SYNOD) --long --only backups
-	$(BACKUP_TEST) tests/real/backup_cli.py $(SYNOD) --long --io epoll
-	$(BACKUP_TEST) tests/real/partial_restore.py $(SYNOD) --long
-	$(BACKUP_TEST) tests/real/standby.py $(SYNOD) --only minio
-	$(BACKUP_TEST) tests/real/restore_long.py $(SYNOD) --long --io epoll
+	$(BACKUP_TEST) src/features/backup/tests/backup_cli.py $(SYNOD) --long --io epoll
+	$(BACKUP_TEST) src/features/backup/tests/partial_restore.py $(SYNOD) --long
+	$(BACKUP_TEST) src/features/backup/tests/standby.py $(SYNOD) --only minio
+	$(BACKUP_TEST) src/features/backup/tests/restore_long.py $(SYNOD) --long --io epoll
 
 $(BUILD)/s3-servers: | $(BUILD)/build.ninja
 	micromamba create -y -q -p $(CURDIR)/$@ -c conda-forge \
@@ -140,9 +140,9 @@ $(BUILD)/s3-servers: | $(BUILD)/build.ninja
 
 job-feed: program simulator ## Test change feeds in the simulator, and on real processes that fail
 	$(BUILD)/synod-sim --mode feed --seeds 200 --require 'feed_*'
-	/usr/bin/python3 tests/real/feeds.py $(SYNOD) --long
-	/usr/bin/python3 tests/real/feed_tools.py $(SYNOD) --io epoll
-	/usr/bin/python3 tests/real/feed_commands.py $(SYNOD) --io epoll
+	/usr/bin/python3 src/features/feeds/tests/feeds.py $(SYNOD) --long
+	/usr/bin/python3 src/features/feeds/tests/feed_tools.py $(SYNOD) --io epoll
+	/usr/bin/python3 src/features/feeds/tests/feed_commands.py $(SYNOD) --io epoll
 
 # Runs each ext/transfer/tests/migrate_*.py, also after one of them has failed.
 job-migrate: program ## Test live migration from Redis 7.0 and 8.8, Valkey 9.1 and Kvrocks (needs micromamba)

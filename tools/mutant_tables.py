@@ -37,7 +37,7 @@ class Bug:
 
 
 def tables():
-    return sorted([*ROOT.glob("tests/mutants/*.txt"), *ROOT.glob("ext/*/tests/mutants.txt")])
+    return sorted([*ROOT.glob("tests/mutants/*.txt"), *ROOT.glob("src/features/*/tests/mutants.txt"), *ROOT.glob("ext/*/tests/mutants.txt")])
 
 
 def entry_parse(table, text):

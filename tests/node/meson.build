@@ -10,7 +10,6 @@ unit_files = [
   'test_abandon.c',
   'test_addresses.c',
   'test_auth.c',
-  'test_backup.c',
   'test_balance.c',
   'test_batch.c',
   'test_begin_rule.c',
@@ -26,7 +25,6 @@ unit_files = [
   'test_contain.c',
   'test_copies.c',
   'test_databases.c',
-  'test_columns.c',
   'test_db_snapshot.c',
   'test_db_snapshot_regions.c',
   'test_db_snapshot_rights.c',
@@ -34,22 +32,15 @@ unit_files = [
   'test_diagnostics.c',
   'test_disk_rollback.c',
   'test_distance.c',
-  'test_erasure.c',
-  'test_eviction.c',
   'test_expiry.c',
   'test_failover.c',
-  'test_feed.c',
   'test_flush.c',
   'test_follow.c',
   'test_full_disk.c',
   'test_health.c',
   'test_idempotency.c',
-  'test_token_limits.c',
   'test_identity.c',
   'test_in_effect.c',
-  'test_job.c',
-  'test_job_rows.c',
-  'test_job_wire.c',
   'test_large_txn.c',
   'test_layout.c',
   'test_leader_hooks.c',
@@ -58,7 +49,6 @@ unit_files = [
   'test_lookahead.c',
   'test_membership.c',
   'test_message_order.c',
-  'test_migrate.c',
   'test_mixed_limits.c',
   'test_multi.c',
   'test_node_ids.c',
@@ -70,9 +60,7 @@ unit_files = [
   'test_partial.c',
   'test_pipeline_order.c',
   'test_prefetch.c',
-  'test_promotion.c',
   'test_pubsub.c',
-  'test_ranking.c',
   'test_read_index.c',
   'test_readonly.c',
   'test_rebuild.c',
@@ -83,7 +71,6 @@ unit_files = [
   'test_way_choice.c',
   'test_requests.c',
   'test_reshape.c',
-  'test_restore_layout.c',
   'test_restored.c',
   'test_script.c',
   'test_script_pause.c',
@@ -92,9 +79,6 @@ unit_files = [
   'test_settings.c',
   'test_shutdown.c',
   'test_sickness.c',
-  'test_standby.c',
-  'test_standby_batch.c',
-  'test_standby_targets.c',
   'test_stays_expired.c',
   'test_stop_check.c',
   'test_subscribe.c',
@@ -120,7 +104,7 @@ endforeach
 
 # The findings of `synod doctor`, and their remedies.
 doctor_files = ['test_findings.c',
-  'test_remedies_backup.c', 'test_remedies_clients.c', 'test_remedies_configuration.c', 'test_remedies_nodes.c']
+  'test_remedies_clients.c', 'test_remedies_configuration.c', 'test_remedies_nodes.c']
 remedy_dep = declare_dependency(link_with: static_library('test_remedy', 'remedy.c',
     include_directories: test_inc, dependencies: cluster_dependencies),
   include_directories: include_directories('.'), dependencies: cluster_dep)
@@ -136,17 +120,12 @@ foreach name, nodes : {'zones': 6, 'lanes': 9, 'many_nodes': 31, 'wide': 255}
     c_args: '-DCLUSTER_MAX=@0@'.format(nodes), dependencies: [node_extensions, cluster_dependencies]), args: file, kwargs: ci_unit_test)
 endforeach
 
-# This file needs a node without extensions.
-test('node/test_no_indexer.c', executable('unit_no_indexer', 'test_no_indexer.c', link_with: cluster_lib,
-  include_directories: test_inc, dependencies: cluster_dependencies), args: 'test_no_indexer.c', kwargs: unit_test)
-
 # These files wrap the listed functions. test_feature_table.c and test_login.c replace the table of features.
 # test_commands.c is a fuzzer, which the builds with sanitizers need without the other files.
 foreach name, functions : {
   'commands': [],
   'feature_table': [],
   'login': [],
-  'job_task': ['job_send', 'router_send'],
   'proportion': ['view_get', 'memtable_next', 'memtable_prev', 'memtable_get', 'keys_database_bit', 'layers_shadow_estimate'],
   'read_ahead': ['layers_pin_range'],
   'round_trips': [],
@@ -154,10 +133,9 @@ foreach name, functions : {
   'ways': ['failure_closes_connection', 'clock_read', 'group_time_ms', 'queue_growth_check'],
 }
   file = 'test_@0@.c'.format(name)
-  program = executable('unit_' + name, file, link_with: grammar_lib,
-    dependencies: [cluster_dep, name == 'job_task' ? worker_dep : []],
+  program = executable('unit_' + name, file, link_with: grammar_lib, dependencies: cluster_dep,
     link_args: functions.length() > 0 ? ',--wrap='.join(['-Wl'] + functions) : [])
-  test('node/' + file, program, args: file, env: job_worker_env, depends: job_worker,
+  test('node/' + file, program, args: file,
     kwargs: unit_test + {'suite': ['unit', 'ci', name == 'commands' ? 'sanitized' : []]})
 endforeach
 

@@ -32,6 +32,8 @@ import time
 import traceback
 
 os.environ["SYNOD_FATAL_ASSERTIONS"] = "1"  # every failed assertion must stop a server under test
+# Scenarios import helpers from those of the features, such as restore.py.
+sys.path += sorted(glob.glob(os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../src/features/*/tests")))
 
 IO_THREADS = os.environ.pop("SYNOD_TEST_IO_THREADS", None)  # overrides the choice of server_variables
 SANITIZED = bool(os.environ.get("SYNOD_TEST_SANITIZED"))  # set by tools/run-tests

@@ -2,7 +2,7 @@
 # libraries.
 unit_sources = files('../../bench/etcd_wire.c', '../../src/cli/server/server_cmd.c',
   '../../src/cli/doctor/collect.c', '../../src/cli/doctor/report.c', '../../src/cli/doctor/survey.c')
-unit_files = ['test_cgroup.c', 'test_cli.c', 'test_diagram.c', 'test_etcd_wire.c', 'test_job_view.c',
+unit_files = ['test_cgroup.c', 'test_cli.c', 'test_diagram.c', 'test_etcd_wire.c',
   'test_logger.c', 'test_redis_conf.c',
   'test_retry_client.c', 'test_server_start.c']
 unit = executable('unit', unit_files, unit_sources, dependencies: [load_dep, cli_dep, node_dep, script_dep, threads,
@@ -18,8 +18,6 @@ if is_variable('synod')
   test('reference', python3, suite: ['check', 'ci'], timeout: 120, depends: [synod, config_reference, info_reference],
     args: [files('../../tools/reference'), '--check', meson.project_build_root()])
 
-  test('cli-jobs', python3, suite: ['real', 'verify'], timeout: 300, args: [files('cli_jobs.py'), synod])
-
   read_files = executable('read-files', 'read_files.cc', 'read_files_keys.c', '../sim/checkers/wal_contents.c',
     include_directories: test_inc, dependencies: [host_dep, layers_dep, wal_dep])
 
@@ -34,7 +32,6 @@ if is_variable('synod')
     'idempotency': [],
     'follow': [],
     'operate': [],
-    'job_cli': [],
     'auth': [],
     'history': is_variable('synod_check') ? ['--check', synod_check] : [],
     'failover': ['--node-modules', meson.current_build_dir() / 'npm'],
@@ -44,31 +41,19 @@ if is_variable('synod')
     'db_snapshots': [],
     'clients': ['--node-modules', meson.current_build_dir() / 'npm'],
     'doctor': ['--io', 'epoll', '--clock', clock],
-    'dumps': [],
-    'dump_round_trips': [],
     'elastic': [],
     'elastic_clients': ['--node-modules', meson.current_build_dir() / 'npm'],
     'encryption': [],
     'encrypted_files': [],
     'engines': [],
-    'erasure': [],
     'events': [],
-    'feeds': ['--io', 'epoll'],
-    'backup_cli': ['--io', 'epoll'],
     'basic_usage': [],
-    'jobs': [],
-    'jobs_faults': [],
-    'jobs_failover': [],
-    'jobs_hostile': [],
-    'jobs_large': [],
     'layout': [],
     'libraries': ['--io', 'epoll', '--clock', clock, '--node-modules', meson.current_build_dir() / 'npm'],
     'memory': [],
     'object_stores': ['--io', 'epoll'],
     'outages': ['--clock', clock],
-    'partial_restore': [],
     'partitions': [],
-    'columns': [],
     'installation': [],
     'peer_tls': [],
     'python_package': ['--io', 'epoll'],
@@ -76,12 +61,9 @@ if is_variable('synod')
     'redis_conf': [],
     'regions': [],
     'remedies': ['--io', 'epoll', '--clock', clock],
-    'restore': [],
     'open_release': ['--io', 'epoll'],
     'restore_release': ['--io', 'epoll'],
     'scripts': [],
-    'standby': [],
-    'standby_load': [],
     'copies': [],
     'disk_rollback': [],
     'small': [],
@@ -105,7 +87,7 @@ if is_variable('synod')
   endif
   # These need only the server, and assert neither its memory use nor its speed.
   sanitized = ['transactions', 'scripts', 'snapshot_transfer']
-  sanitized_long = ['cluster', 'idempotency', 'db_snapshots', 'users', 'follow', 'feeds', 'events', 'auth', 'restore', 'witness',
+  sanitized_long = ['cluster', 'idempotency', 'db_snapshots', 'users', 'follow', 'events', 'auth', 'witness',
     'encryption', 'disk_rollback']
   foreach name, more : real_tests
     tags = ['real', name in sanitized ? 'sanitized' : [], name in sanitized_long ? 'sanitized-long' : []]
@@ -117,13 +99,11 @@ if is_variable('synod')
 
   # The tests above fix their number of groups. These repeat some of them on the default layout, which
   # has one group. A text selects scenarios by name.
-  foreach name, only : {'clients': '', 'apps': '', 'engines': '', 'queues': '', 'scripts': '', 'dumps': '', 'jobs': '', 'job_cli': '',
-      'jobs_hostile': '', 'tls': 'large_values', 'transactions': 'large_and_expired', 'memory': 'a_node_stays'}
+  foreach name, only : {'clients': '', 'apps': '', 'engines': '', 'queues': '', 'scripts': '',
+      'tls': 'large_values', 'transactions': 'large_and_expired', 'memory': 'a_node_stays'}
     test('default-layout/' + name, python3, args: [files(name + '.py'), synod, real_tests[name], '--default-layout', '--only=' + only],
       kwargs: real_test + {'suite': ['real', 'background']})
   endforeach
-  foreach name, only : {'clients': 'redis_py_works', 'jobs': 'reads_a_consistent_snapshot'}
-    test('default-layout/sample of ' + name, python3, args: [files(name + '.py'), synod, '--default-layout', '--io', 'epoll', '--only', only],
-      kwargs: real_test + {'suite': ['real', 'ci']})
-  endforeach
+  test('default-layout/sample of clients', python3, kwargs: real_test + {'suite': ['real', 'ci']},
+    args: [files('clients.py'), synod, '--default-layout', '--io', 'epoll', '--only', 'redis_py_works'])
 endif

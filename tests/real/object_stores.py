@@ -3,7 +3,7 @@
 
 Usage: object_stores.py SYNOD [--long]
 
-The programs test_object_store and object_drive (tests/backup) must be in SYNOD's build directory.
+The programs test_object_store and object_drive (tests/object_store) must be in SYNOD's build directory.
 """
 import http.server
 import json
@@ -27,11 +27,11 @@ NO_AWS = {name: value for name, value in os.environ.items() if not name.startswi
 
 
 def program(env, name):
-    return os.path.join(os.path.dirname(env.synod), "tests", "backup", name)
+    return os.path.join(os.path.dirname(env.synod), "tests", "object_store", name)
 
 
 class Store:
-    """One object store in a process of its own (tests/backup/object_drive.c)."""
+    """One object store in a process of its own (tests/object_store/object_drive.c)."""
 
     def __init__(self, env, target, variables=None, retry_ms=60000, stall_s=60):
         self.process = subprocess.Popen([program(env, "object_drive"), target, str(retry_ms), str(stall_s)], text=True, bufsize=1,

@@ -4,7 +4,7 @@ world_dep = declare_dependency(link_with: world_lib, include_directories: test_i
 
 unit_files = ['test_bitmaps.c', 'test_cluster_map.c', 'test_counted_map.c',
   'test_db_snapshot_walk.c', 'test_feed_stream.c', 'test_geo.c', 'test_hash.c', 'test_hll.c', 'test_idempotency.c',
-  'test_job.c', 'test_json.c', 'test_keys.c', 'test_lists.c', 'test_newer.c', 'test_order.c', 'test_reply.c',
+  'test_json.c', 'test_keys.c', 'test_lists.c', 'test_newer.c', 'test_order.c', 'test_reply.c',
   'test_resp.c', 'test_sets.c', 'test_streams.c', 'test_strings.c', 'test_table.c', 'test_value_type.c',
   'test_zsets.c']
 unit = executable('unit', unit_files, dependencies: [node_extensions, world_dep, jansson])

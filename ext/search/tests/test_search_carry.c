@@ -1,5 +1,5 @@
 /* Search indexes in restored clusters and standbys, on simulated clusters with one bucket. */
-#include "node/standby_fixture.h"
+#include "features/backup/tests/standby_fixture.h"
 
 #include "node/internal_requests.h"
 #include "node/cluster/restored.h"

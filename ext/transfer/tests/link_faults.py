@@ -16,8 +16,8 @@ import threading
 import time
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from feeds import random_write
 from harness import Err, ThreadGroup, expect, main, outcome, scenario, until
+from feeds import random_write
 from link_tools import Link, Wire, do, entries, wait_equal
 
 ACCOUNTS = [f"bank:{i}" for i in range(20)]

@@ -10,8 +10,8 @@ import types
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from authority import SHIFT, Authority
-from feeds import MIRROR, random_write
 from harness import SANITIZED, Err, ThreadGroup, expect, main, run, scenario, until
+from feeds import MIRROR, random_write
 from link_tools import READER, WRITER, Link, Wire, contents, do, entries, login, restore_disk, save_disk, start, wait_equal
 from restore import backed_up_cluster, restore, wait_point
 from standby import catch_up, create_standby, standby, wait_role

@@ -1,6 +1,6 @@
 # A job's state machine, stored record and spec, and the record stream that a task reads. This
 # library does no I/O (tools/purity checks that).
-job_lib = static_library('synod_job', 'job_state.c', 'job_plan.c', 'job_record.c', 'records.c', 'spec_codec.c', 'spec.c', include_directories: inc,
+job_lib = static_library('synod_jobs', 'job_state.c', 'job_plan.c', 'job_record.c', 'records.c', 'spec_codec.c', 'spec.c', include_directories: inc,
   dependencies: [base_dep])
 job_dep = declare_dependency(link_with: job_lib, dependencies: [base_dep])
 

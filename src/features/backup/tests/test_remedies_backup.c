@@ -1,0 +1,207 @@
+/* The remedies for findings about backups and standbys (remedy.h). */
+#include "node/remedy.h"
+#include "standby_fixture.h"
+#include "redis/command/command.h"
+
+struct pair {
+    struct object_bucket *bucket;
+    struct site primary, standby;
+};
+
+static void prepare(struct remedy *r, struct pair *t, uint32_t nodes)
+{
+    *t = (struct pair){object_bucket_new(1)};
+    site_prepare(&t->primary, t->bucket, NULL, nodes, 1);
+    r->c = &t->primary.c;
+    for (uint32_t i = 0; i < nodes; i++)
+        r->c->member[i].config.startup_settings = (struct bytes){0};
+}
+
+static void start(struct remedy *r, struct pair *t, uint32_t nodes)
+{
+    prepare(r, t, nodes);
+    site_boot(&t->primary);
+    site_await_backup(&t->primary);
+}
+
+static void start_with_standby(struct remedy *r, struct pair *t)
+{
+    start(r, t, 1);
+    struct archive archive = site_archive(&t->primary);
+    site_prepare(&t->standby, t->bucket, &t->primary, 1, 1);
+    r->c = &t->standby.c;
+    r->c->member[0].config.history_bytes = 256u << 10;
+    r->c->standby_source = "memory";
+    (void)cluster_restore(r->c, &archive, (struct restored_point){0});
+    site_boot(&t->standby);
+}
+
+static void finish(struct remedy *r, struct pair *t)
+{
+    remedy_await_clear(r);
+    assert_null(strstr((const char *)r->reply.data, "\"check\":\"backup\""));
+    if (t->standby.c.w) site_deinit(&t->standby);
+    site_deinit(&t->primary);
+    object_bucket_free(t->bucket);
+}
+
+static void set_reachable(struct object_store *store, bool reachable)
+{
+    object_memory_set_faults(store, (struct object_faults){.unreachable = !reachable});
+}
+
+static void run_briefly(struct remedy *r)
+{
+    cluster_run(r->c, 20);
+}
+
+/* ---- the primary ---- */
+
+REMEDY(BACKUP_OFF, the_nodes_are_restarted_with_a_target)
+{
+    struct pair t;
+    prepare(r, &t, 3);
+    for (uint32_t i = 0; i < 3; i++) r->c->member[i].config.backup_store = NULL;
+    site_boot(&t.primary);
+    remedy_await(r, 10);
+    remedy_follow(r, "Start every node with `--backup-target`");
+    for (uint32_t i = 0; i < 3; i++) {
+        cluster_kill(r->c, i);
+        r->c->member[i].config.backup_store = t.primary.target;
+        cluster_start(r->c, i);
+        cluster_run(r->c, 5000);
+    }
+    finish(r, &t);
+}
+
+REMEDY(BACKUP_PENDING, the_first_full_backup_is_waited_for)
+{
+    struct pair t;
+    prepare(r, &t, 1);
+    site_boot(&t.primary);
+    remedy_await(r, 0);
+    remedy_follow(r, "Wait for the full backup");
+    finish(r, &t);
+}
+
+REMEDY(BACKUP_FAILING, the_target_becomes_writable_again)
+{
+    struct pair t;
+    start(r, &t, 1);
+    set_reachable(t.primary.target, false);
+    remedy_await(r, 70);
+    assert_non_null(strstr(r->text, "the newest restore point is "));
+    remedy_follow(r, "every node can write to the backup target");
+    set_reachable(t.primary.target, true);
+    finish(r, &t);
+}
+
+REMEDY(BACKUP_OUTAGE, the_backup_continues_after_an_outage)
+{
+    struct pair t;
+    start(r, &t, 3);
+    cluster_kill(r->c, 1), cluster_kill(r->c, 2);
+    remedy_await(r, 70);
+    remedy_follow(r, "End the outage");
+    cluster_start(r->c, 1);
+    finish(r, &t);
+}
+
+static bool note_name(void *name, const struct object_entry *entry)
+{
+    strcpy(name, entry->name);
+    return true;
+}
+
+static void delete_data_object(struct site *s)
+{
+    char prefix[64], name[OBJECT_NAME_MAX] = "";
+    struct object_error error;
+    snprintf(prefix, sizeof prefix, "%016llx/data/", (unsigned long long)site_archive(s).cluster);
+    struct object_listing all = {.prefix = prefix, .each = note_name, .ctx = name};
+    assert_int_equal(object_store_list(s->reader, &all, &error), OBJECT_DONE);
+    assert_int_equal(object_store_delete(s->reader, name, &error), OBJECT_DONE);
+}
+
+REMEDY(BACKUP_DAMAGED, a_new_full_backup_replaces_a_damaged_one, CI)
+{
+    struct pair t;
+    start(r, &t, 1);
+    remedy_call(r, "SET k v");
+    (void)site_await_point(&t.primary);
+    delete_data_object(&t.primary);
+    r->load = run_briefly;
+    remedy_await(r, 0);
+    remedy_follow(r, "A new full backup starts by itself");
+    r->load = NULL;
+    finish(r, &t);
+}
+
+REMEDY(BACKUP_UNVERIFIED, the_check_gets_an_automatic_rate)
+{
+    struct pair t;
+    start(r, &t, 1);
+    remedy_call(r, "CONFIG SET backup-check-rate 1 backup-full-interval-seconds 60");
+    remedy_await(r, 100);
+    remedy_run(r, "CONFIG SET backup-check-rate", NULL);
+    finish(r, &t);
+}
+
+/* ---- standbys ---- */
+
+REMEDY(STANDBY_BEHIND, a_standby_can_read_the_backup_again, CI)
+{
+    struct pair t;
+    start_with_standby(r, &t);
+    set_reachable(t.standby.source, false);
+    remedy_await(r, 70);
+    remedy_follow(r, "every node here can read it");
+    set_reachable(t.standby.source, true);
+    finish(r, &t);
+}
+
+static void fill_standby(struct remedy *r)
+{
+    struct pair t;
+    start_with_standby(r, &t);
+    world_disk(r->c->w, 0)->taken = (uint64_t)io_disk_free_bytes(world_io(r->c->w, 0));
+    cluster_run(r->c, 3000);
+    site_command(&t.primary, "SET k v");
+    remedy_await(r, 30);
+    assert_null(strstr((const char *)r->reply.data, "delete keys"));
+    assert_null(strstr((const char *)r->reply.data, "delete data"));
+    remedy_follow(r, "Enlarge the disk");
+    world_disk(r->c->w, 0)->capacity *= 2;
+    remedy_await_clear(r);
+    assert_string_equal(remedy_call(r, "GET k"), "$1\r\nv\r\n");
+    finish(r, &t);
+}
+
+static void use_disk(struct remedy *r)
+{
+    world_disk(r->c->w, 0)->taken += 100000;
+    cluster_run(r->c, 1000);
+}
+
+REMEDY(STANDBY_DISK, a_standby_that_fills_up_gets_a_larger_disk, CI)
+{
+    if (!command_named("synod|history")) skip();
+    struct pair t;
+    start_with_standby(r, &t);
+    world_disk(r->c->w, 0)->capacity = 200000000;
+    r->load = use_disk;
+    remedy_await(r, 10);
+    remedy_follow(r, "Enlarge the disk");
+    world_disk(r->c->w, 0)->capacity *= 1000;
+    finish(r, &t);
+}
+
+REMEDY(DISK_FULL, a_full_standby_is_not_told_to_delete_keys, CI)
+{
+    fill_standby(r);
+}
+
+REMEDY(STANDBY_BEHIND, a_standby_that_is_behind_because_it_is_full_gets_a_larger_disk, CI)
+{
+    fill_standby(r);
+}
