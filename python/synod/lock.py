@@ -76,7 +76,8 @@ class Lock:
         """Sleeps for `timeout_s` seconds, but returns true as soon as the lock is not held."""
         end = now_s() + timeout_s
         while self.held and (left_s := end - now_s()) > 0:
-            self._ended.wait(min(left_s, self._valid_until - now_s(), 1))
+            # Event.wait follows the wall clock in builds of Python that lack sem_clockwait.
+            time.sleep(max(0, min(left_s, self._valid_until - now_s(), POLL_S)))
         return not self.held
 
     def check(self, tx):
