@@ -29,5 +29,3 @@ cli_main += files('doctor/bundle.c', 'doctor/collect.c', 'doctor/doctor_cmd.c', 
   'doctor/survey.c')
 cli_main += files('lock_cmd.c', '../features/export/cli/dump_file.c', '../features/export/cli/export_cmd.c', '../features/export/cli/exporter.c', 'importer.c')
 cli_main += files('server/host_file.c', 'server/machine_file.c', 'server/log_limit.c', 'server/check_cmd.c', 'server/start_check.c', 'init/authority.c', 'init/init_cmd.c')
-cli_main += custom_target('deploy_files', input: files('init/install', '../../deploy/synod.service'),
-  output: 'deploy_files.c', command: [find_program('init/embed'), '@OUTPUT@', '@INPUT@'])

@@ -26,7 +26,12 @@
 #define PATH_SIZE        (NAME_MAX + 64)
 #define NAME_CHARACTERS  "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-"
 
-extern const char deploy_install[], deploy_synod_service[];
+static const char deploy_install[] = {
+#embed "install" suffix(, 0)
+};
+static const char deploy_synod_service[] = {
+#embed "../../../deploy/synod.service" suffix(, 0)
+};
 
 static const char usage[] =
     "usage: synod init HOST[=ZONE]...          Prepare a new cluster in this directory\n"
