@@ -41,6 +41,8 @@ JOB    ?=
 VERIFY ?=
 PACKAGE = build-package
 ARM64   = build-arm64
+# The recipes find the Python of the tests and its libraries, once tools/deps has installed them.
+export PATH := $(CURDIR)/build-venv/bin:$(PATH)
 
 .PHONY: all deps program simulator run test ci verify check format bench deb dist dist-arm64 \
     install clean help
@@ -65,7 +67,7 @@ run: $(BUILD)/build.ninja ## Build and run the demo; RUN=--help lists its option
 	@tools/quiet "Building synod (the first build takes a few minutes)" \
 	    ninja -C $(BUILD) synod
 	@tools/deps --demo || true
-	@python3 examples/demo/demo.py --synod $(SYNOD) $(RUN)
+	@tools/python examples/demo/demo.py --synod $(SYNOD) $(RUN)
 
 # The tests' packages come first, because the build looks for some of them.
 define run_tests
@@ -100,23 +102,23 @@ format: ## Format the C sources with clang-format
 
 bench: bench-$(SUITE) ## Run the main benchmarks, or another SUITE
 
-# Debian's compiler builds the release files, because a newer one needs its own C++ library at run time.
+# The release files contain the program of `make program`, which `make verify` tests.
 deb: ## Build the Debian package, build-package/synod.deb
 	@tools/deps --deb
-	@$(MAKE) --no-print-directory BUILD=$(PACKAGE) VARIANT=release CC=/usr/bin/gcc CXX=/usr/bin/g++ program
-	tools/deb $(PACKAGE)
+	@$(MAKE) --no-print-directory VARIANT=release program
+	tools/deb $(BUILD_release) $(PACKAGE)
 
 dist: deb ## Build the release tarball, the Debian package and their checksums in build-package/dist/
 	@tools/deps --dist
-	tools/dist $(PACKAGE)
+	tools/dist $(BUILD_release) $(PACKAGE)
 
 dist-arm64: program $(ARM64)/build.ninja ## Cross-compile the arm64 tarball into build-arm64/dist/
 	@ninja -C $(ARM64) synod
-	tools/dist $(ARM64) $(ARM64)/sysroot
+	tools/dist $(ARM64) $(ARM64) $(ARM64)/sysroot
 
 $(ARM64)/build.ninja: | deps
 	@tools/deps --dist-arm64
-	tools/sysroot $(ARM64)/sysroot $$(tools/deps --libraries)
+	tools/sysroot $(ARM64)/sysroot g++ $$(tools/deps --libraries)
 	@printf "[constants]\nsysroot = '%s'\n" $(CURDIR)/$(ARM64)/sysroot >$(ARM64)/sysroot.ini
 	@tools/quiet "Configuring $(ARM64)/" meson setup $(ARM64) --buildtype=release -Ddebug=false -Dwerror=$(WERROR) \
 	    --cross-file $(ARM64)/sysroot.ini --cross-file tools/arm64.ini

@@ -5,6 +5,17 @@ project('synod', ['c', 'cpp'],
   default_options: ['warning_level=2', 'buildtype=release', 'b_ndebug=false', 'debug=true'])
 
 cc = meson.get_compiler('c')
+# clang builds the fuzzers, the coverage and the arm64 tarball.
+foreach compiler : [cc, meson.get_compiler('cpp')]
+  if compiler.version().version_compare(compiler.get_id() == 'clang' ? '<22' : '<16')
+    error('''synod requires GCC 16, and found @0@ @1@. To obtain it, install micromamba and run:
+
+    tools/toolchain ~/synod-toolchain
+    export PATH=~/synod-toolchain/bin:$PATH
+
+Then delete the folder @2@ and build again.'''.format(compiler.get_id(), compiler.version(), meson.project_build_root()))
+  endif
+endforeach
 add_project_arguments(cc.get_supported_arguments(
   '-Wshadow', '-Wconversion', '-Wstrict-prototypes', '-Wmissing-prototypes', '-Wvla',
   '-Wno-sign-conversion', '-Wno-missing-field-initializers', '-Wno-string-conversion', '-Wno-string-concatenation', '-fno-strict-aliasing',
@@ -31,13 +42,11 @@ endif
 # Link-time optimization, for the synod program of a release build. Only the small libraries
 # below the commands take part (lto_args). With src/redis too, gcc took four times as long, and the
 # commands needed more instructions than without link-time optimization.
-# Their objects also hold ordinary code, which all other programs link. clang cannot produce such
-# objects before version 18, and needs another linker for them, so its builds go without.
+# Their objects also hold ordinary code, which all other programs link. clang's builds go without.
 lto_args = []
 lto_link_args = []
 if (get_option('buildtype') == 'release' and get_option('b_sanitize') == 'none' and
-    not get_option('b_lto') and cc.get_id() == 'gcc' and meson.get_compiler('cpp').get_id() == 'gcc' and
-    cc.links('int main(void) { return 0; }', args: ['-flto=auto', '-ffat-lto-objects'], name: 'LTO'))
+    not get_option('b_lto') and cc.get_id() == 'gcc' and meson.get_compiler('cpp').get_id() == 'gcc')
   lto_args = ['-flto', '-ffat-lto-objects']
   lto_link_args = ['-flto', '-flto=auto'] # Only the first form overrides -fno-lto.
   lto_link_args += use_lld ? ['-fuse-ld=bfd'] : [] # lld cannot read gcc's intermediate code.

@@ -20,8 +20,7 @@ check_test = {'suite': ['check', 'ci'], 'timeout': 300}
 # A file of scenarios with real processes (real/harness.py).
 real_test = {'suite': 'real', 'timeout': 2700, 'env': {'PYTHONPATH': meson.current_source_dir() / 'real'}}
 
-# Debian's python3-redis is installed for this interpreter, and not for another python3 on the PATH.
-python3 = find_program('/usr/bin/python3', 'python3')
+python3 = find_program('../tools/python')
 
 # The explorers compile these files with their planted bugs (tools/mutants).
 planted = {}

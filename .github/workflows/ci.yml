@@ -23,12 +23,14 @@ jobs:
       options: --privileged --init
     steps:
       - name: Install Git
-        run: apt-get update -q && apt-get install -y -q --no-install-recommends ca-certificates git
+        run: |
+          apt-get update -q
+          apt-get install -y -q --no-install-recommends ca-certificates git
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v4
-        with:
-          node-version: 26
+          fetch-depth: 0 # tools/lint needs the history
+      - uses: ./.github/actions/toolchain
       - name: Build and test
         run: .ci/run

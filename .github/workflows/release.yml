@@ -30,11 +30,12 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+      - uses: ./.github/actions/toolchain
       - name: Build
         run: make dist
       - name: Check that the tag names the program's version
         if: github.ref_type == 'tag'
-        run: test "v$(build-package/synod version | cut -d' ' -f2)" = "$GITHUB_REF_NAME"
+        run: test "v$(build/synod version | cut -d' ' -f2)" = "$GITHUB_REF_NAME"
       - name: Check that no failure is unexplained
         run: tools/seeds --release
       - name: Test the tarball on Debian 12 and 13

@@ -27,9 +27,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v4
-        with:
-          node-version: 26
+      - uses: ./.github/actions/toolchain
       - name: Verify
         run: |
           tools/deps --ci

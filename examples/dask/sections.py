@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Summarizes the package index that the demo loads as hashes named pkg:NAME.
 
 Prints the number and size of the packages in each section, and the most common dependencies.
@@ -18,7 +18,7 @@ try:
     from distributed import Client, LocalCluster, as_completed
     from synod import Snapshot, SynodError
 except ImportError as missing:
-    sys.exit(f"sections.py: {missing}; run `apt-get install python3-distributed python3-redis`")
+    sys.exit(f"sections.py: {missing}; run `pip install distributed redis`")
 
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9.+-]*")
 

@@ -1,7 +1,9 @@
 """The steps that work with data: types, search, a script, analytics and a restore."""
+import importlib.util
 import os
 import re
 import subprocess
+import sys
 import time
 from datetime import datetime, timezone
 
@@ -9,7 +11,6 @@ from support import (BATCH, BUG, EXAMPLES, HANG_S, Error, Stopwatch, as_dict, ch
                      text, wait_until)
 
 SCRIPT = "for i = 1, 20 do redis.call('DECR', 'shelf:' .. i) redis.call('INCR', 'cart') end"
-DEBIAN_PYTHON = "/usr/bin/python3"  # This interpreter finds Debian's Dask package.
 
 
 def data_types(demo):
@@ -176,13 +177,12 @@ def map_reduce(demo):
 
 
 def dask(demo):
-    probe = [DEBIAN_PYTHON, "-c", "import distributed, redis"]
-    if not os.path.exists(DEBIAN_PYTHON) or subprocess.call(probe, stderr=subprocess.DEVNULL):
-        say("Skipped Dask; to include it, run `apt-get install python3-distributed python3-redis`.")
+    if not importlib.util.find_spec("distributed"):
+        say("Skipped Dask; to include it, run `tools/deps --demo`.")
         return
     program, log, clock = EXAMPLES / "dask/sections.py", demo.cluster.dir / "dask.log", Stopwatch()
     with log.open("w") as errors:
-        done = subprocess.run([DEBIAN_PYTHON, program, "--at", demo.cluster.at], text=True,
+        done = subprocess.run([sys.executable, program, "--at", demo.cluster.at], text=True,
                               stdout=subprocess.PIPE, stderr=errors, timeout=HANG_S, check=False)
     check(done.returncode == 0,
           f"{program} failed with exit status {done.returncode}; its error output is in {log}")

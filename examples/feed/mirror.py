@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Keeps a copy of strings and hashes in SQLite, from a change feed of database 0.
 
 The position in the feed is stored in the same SQLite transaction as the data, so the program may be

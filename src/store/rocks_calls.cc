@@ -14,6 +14,11 @@
 #include <mutex>
 #include <random>
 
+/* GCC 16 expects this function in libstdc++, and Debian 12's is too old to have it. */
+#if _GLIBCXX_RELEASE >= 13
+template void std::string::_M_replace_cold(char *, size_t, const char *, size_t, size_t);
+#endif
+
 using rocksdb::KeyVersion;
 using rocksdb::Slice;
 

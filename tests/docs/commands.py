@@ -92,7 +92,7 @@ def prepare_tree(tree, synod):
     """Fills `tree` with links to the sources and the built programs. Returns the environment."""
     for directory in ("build", "tools", "bin"):
         (tree / directory).mkdir()
-    for name in ("Makefile", "bench", "tests", "examples", "tools/quiet"):
+    for name in ("Makefile", "bench", "tests", "examples", "tools/quiet", "tools/python"):
         (tree / name).symlink_to(ROOT / name)
     (tree / "build/synod").symlink_to(synod)
     (tree / "build/build.ninja").write_text("build synod: phony\n")

@@ -32,7 +32,7 @@ class Redis:
         self.process = subprocess.Popen(
             ["redis-server", "--port", str(self.port), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no",
              "--enable-debug-command", "yes", "--dir", self.directory.name], stdout=subprocess.PIPE, text=True)
-        self.client = redis.Redis(port=self.port, socket_timeout=60)
+        self.client = redis.Redis(port=self.port, socket_timeout=60, protocol=2, retry=None)
         for _ in range(400):
             if self.process.poll() is not None:
                 raise AssertionError(f"redis-server exited:\n{self.process.stdout.read()[-2000:]}")

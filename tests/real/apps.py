@@ -124,7 +124,7 @@ def bullmq_drains_50000_jobs(env, groups):
 
 def dramatiq_requeues_16000_messages(env, groups):
     if not importlib.util.find_spec("dramatiq"):
-        raise Skip(f"Dramatiq is not installed for {sys.executable}, and Debian 12 and 13 have no package of it")
+        raise Skip("Dramatiq is not installed (tools/deps --apps)")
     port = env.cluster(groups=groups).up().nodes[0].port
     print("#", run([sys.executable, "-B", os.path.join(APPS, "requeue.py"), str(port), str(REQUEUED)], timeout=600, check=True).stdout.strip())
 

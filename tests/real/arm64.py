@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Runs the arm64 tarball on Debian's arm64 kernel in QEMU, and compares it with an x86-64 build.
 
 Usage, as root: arm64.py SYNOD --arm64 BUILD

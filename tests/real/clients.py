@@ -149,8 +149,7 @@ def redis_py_works_plain_and_pipelined(env):
 @scenario(real_timers=True)
 def the_cluster_client_of_redis_py_follows_the_leaders(env):
     """The servers redirect instead of forwarding, so the client must find the leaders, and find
-    them again after a node dies. The test uses a new client for that, because redis-py 4.3 (Debian
-    12) fails to copy its settings when it loses a node.
+    them again after a node dies.
     """
     c = env.cluster()
     for n in c.nodes:
@@ -170,7 +169,6 @@ def the_cluster_client_of_redis_py_follows_the_leaders(env):
     for i in range(300):
         p.incr(f"c:{i}")
     expect(p.execute() == [i + 1 for i in range(300)], "a pipeline over all nodes")
-    r.close()
 
     def scanned():
         """Scans with a client that has received no MOVED, while no leader changes. Otherwise the
@@ -185,7 +183,6 @@ def the_cluster_client_of_redis_py_follows_the_leaders(env):
 
     def all_again():
         try:
-            r = RedisCluster(startup_nodes=nodes[1:], socket_timeout=15)
             return [r.get(f"c:{i}") for i in range(300)] == [b"%d" % (i + 1) for i in range(300)]
         except (redis.RedisError, RedisClusterException):
             return False

@@ -1,8 +1,9 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Builds the image with buildah, and runs the services of the Compose file from it.
 
 Usage, as root: container.py ROOT
-ROOT, the output of tools/debian-root, replaces the base image. The build compiles synod.
+ROOT, the output of tools/debian-root, replaces the base image, and this machine's micromamba its
+image. The build compiles synod.
 
 No container engine is involved. `docker-compose config` resolves the file, and this script runs
 each service's command, environment, volumes and health check in namespaces, with a read-only root,
@@ -42,7 +43,11 @@ def build_image(base):
     container = run(*BUILDAH, "from", "scratch")
     run(*BUILDAH, "add", "--quiet", container, base, "/")
     run(*BUILDAH, "commit", "--quiet", "--rm", container, "base")
-    run(*BUILDAH, "build", "--quiet", "--isolation", "chroot", "--format", "docker",
+    container = run(*BUILDAH, "from", "scratch")
+    run(*BUILDAH, "add", "--quiet", container, shutil.which("micromamba"), "/bin/")
+    run(*BUILDAH, "add", "--quiet", container, "/etc/ssl/certs/ca-certificates.crt", "/etc/ssl/certs/")
+    run(*BUILDAH, "commit", "--quiet", "--rm", container, "micromamba")
+    run(*BUILDAH, "build", "--quiet", "--isolation", "chroot", "--format", "docker", "--build-arg", "MICROMAMBA=localhost/micromamba",
         "--build-arg", "BASE=localhost/base", "-t", "synod", "-f", TOP / "deploy/Containerfile", TOP)
     container = run(*BUILDAH, "from", "localhost/synod")
     assert run(*BUILDAH, "run", "--isolation", "chroot", container, "id", "-u") == "1000"

@@ -64,9 +64,7 @@ class Script:
 
 
 class Python:
-    """A writer thread that uses redis-py's cluster client. It creates a new client after an error,
-    because redis-py 4.3 (Debian 12) fails to copy its settings when it loses a node.
-    """
+    """A writer thread that uses redis-py's cluster client."""
     name = "redis-py"
 
     def __init__(self, nodes):
@@ -94,7 +92,6 @@ class Python:
             except Exception as error:  # count every kind of error for the report
                 word = str(error).split(" ", maxsplit=1)[0] if isinstance(error, redis.ResponseError) else type(error).__name__
                 self.errors[word] = self.errors.get(word, 0) + 1
-                client = None
                 time.sleep(0.05)
 
     def stop(self):
@@ -182,7 +179,7 @@ def run_membership_changes(env, redirect):
     for n in c.nodes:
         n.extra = ["--redirect", redirect]
     c.up()
-    if redirect == "forward":  # redis-cli and redis-py 4.3 check the mode
+    if redirect == "forward":  # redis-cli and redis-py check the mode
         expect(c.execute("CONFIG", "SET", "cluster-enabled", "yes") == b"OK", "CONFIG SET")
     check(c)
     writers = [Script("ioredis", where, c.nodes), Script("node-redis", where, c.nodes), Python(list(c.nodes))]

@@ -18,13 +18,12 @@ from snapshot_read import execute, read
 
 PROGRAM = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../examples/dask/sections.py")
 PACKAGE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../python")
-PYTHON = "/usr/bin/python3"
 SECTIONS = ["admin", "devel", "libs", "net", "text/odd name"]
 
 
 def needs_dask():
-    if run([PYTHON, "-c", "import distributed, redis"]).returncode != 0:
-        raise Skip("Dask is not installed: apt-get install python3-distributed python3-redis")
+    if run([sys.executable, "-c", "import distributed, redis"]).returncode != 0:
+        raise Skip("Dask is not installed (tools/deps --ci)")
 
 
 def package(i):
@@ -82,7 +81,7 @@ class Changes(ThreadGroup):
 
 
 def start(env, c, *more):
-    command = [PYTHON, PROGRAM, "--at", f"127.0.0.1:{c.nodes[0].port}", "--json", "--splits", "48", "--top", "1000", *more]
+    command = [sys.executable, PROGRAM, "--at", f"127.0.0.1:{c.nodes[0].port}", "--json", "--splits", "48", "--top", "1000", *more]
     p = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, preexec_fn=die_with_parent)
     env.cleanup(p.kill)
     return p
@@ -201,12 +200,12 @@ def the_dask_example_reports_errors_without_a_traceback(env):
     for args, text in ((["--at", "127.0.0.1:1"], "Connection refused"), (["--at", at, "--by", "Sektion"], "20 hashes that match pkg:* has a field Sektion"),
                        (["--at", at, "--match", "none:*"], "no hash matches none:*"), (["--at", at, "--splits", "9999"], "splits must be 1 to 4096"),
                        (["--at", at, "--snapshot", "x"], "16 hexadecimal")):
-        done = run([PYTHON, PROGRAM, *args])
+        done = run([sys.executable, PROGRAM, *args])
         last = done.stderr.splitlines()[-1:]
         expect(done.returncode == 1 and last and last[0].startswith("sections.py: ") and text in last[0] and "Traceback" not in done.stderr,
                args, done.returncode, done.stderr[-600:])
-    done = run([PYTHON, "-S", PROGRAM])  # -S hides the installed packages
-    expect(done.returncode == 1 and "apt-get install python3-distributed python3-redis" in done.stderr, done.stderr)
+    done = run([sys.executable, "-S", PROGRAM])  # -S hides the installed packages
+    expect(done.returncode == 1 and "pip install distributed redis" in done.stderr, done.stderr)
     expect(execute(c, "SNAPSHOT", "LIST") == [], "a failed run left its snapshot behind")
 
 

@@ -17,12 +17,10 @@ import subprocess
 import sys
 import time
 
-import redis
-
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import die_with_parent, expect, main, run, scenario, until
 from leader_faults import KILL_AND_FREEZE, fail_leader
-from programs import NPM, npm_folder
+from programs import NPM, npm_folder, redis_py
 from zstd import zstd_frames
 
 
@@ -101,7 +99,7 @@ class Pipelines:
     KEYS = [f"counter{i}" for i in range(40)]
 
     def __init__(self, env, node):
-        self.client, *self.readers = (redis.Redis(node.host, node.port, socket_timeout=120) for _ in range(3))
+        self.client, *self.readers = (redis_py(host=node.host, port=node.port, socket_timeout=120) for _ in range(3))
         self.client.mset(dict.fromkeys(self.KEYS, 0))
         self.rounds, self.is_running, self.workers = 0, False, []
         self.pool = concurrent.futures.ThreadPoolExecutor(4)

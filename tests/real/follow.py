@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Follow mode on real processes: the paths that the simulator lacks, such as dump payloads, jobs,
 imports and backups.
 """

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Takes the Helm chart through its life cycle with the real helm and Kubernetes control plane, under
 a write load. kube.py describes what is simulated. `make test JOB=helm` installs the programs.
 """

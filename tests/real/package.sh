@@ -63,6 +63,14 @@ on 1 "systemd-analyze verify --man=no synod-mirror.service"
 echo "ok the package installs the unit of the mirror"
 admin "seq -f 'HSET pkg:%g Depends libc6,zlib' 3000 | $cli >/dev/null; synod job run ../top_dependencies.lua | grep 3000 >/dev/null"
 echo "ok a Lua job runs under the systemd unit"
+leader=$(admin "synod group list" | awk '$1 == 0 { print $3 }')
+leader=$(admin "synod node list" | sed -n "s/^ *$leader .*10\.0\.0\.\([1-3]\):.*/\1/p")
+on "$leader" "systemctl kill --signal=KILL synod; systemctl stop synod"
+admin "${cli%2}$((leader % 3 + 1)) APPEND k 2 | grep -qx 2"
+on "$leader" "systemctl start synod"
+well
+admin "${cli%2}$leader GET k | grep -qx v2"
+echo "ok the cluster survives a killed leader"
 for number in 1 2 3; do
     quietly on $number "echo 'bootstrap no' >>/etc/synod/synod.conf; synod check; systemctl restart synod"
     well

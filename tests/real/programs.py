@@ -38,7 +38,7 @@ def tool(name):
 
 def build_java(source, output, main_class="Apps"):
     """Compiles a folder against the libraries in its pom.xml, and returns the command that runs it."""
-    run([tool("mvn"), "-q", "-B", "dependency:build-classpath", f"-Dmdep.outputFile={output}/jars"], cwd=source, timeout=900, check=True)
+    run([tool("mvn"), "-q", "-B", "validate", "dependency:build-classpath", f"-Dmdep.outputFile={output}/jars"], cwd=source, timeout=900, check=True)
     with open(f"{output}/jars", encoding="utf-8") as jars:
         path = f"{output}:{jars.read()}"
     run([tool("javac"), "--release", "25", "-cp", path, "-d", output, *glob.glob(f"{source}/*.java")], timeout=900, check=True)
@@ -50,9 +50,6 @@ def npm_folder(env, source=NPM):
     use.
     """
     tool("npm")
-    version = run([tool("node"), "--version"]).stdout.strip()
-    if int(version[1:].split(".")[0]) < 26:
-        raise Skip(f"the npm libraries need Node.js 26, and this is {version}")
     where = env.options.node_modules or os.path.join(tempfile.gettempdir(), f"synod-npm-{os.getpid()}")
     os.makedirs(where, exist_ok=True)
     with open(os.path.join(where, ".lock"), "w", encoding="ascii") as lock_file:

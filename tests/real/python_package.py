@@ -126,7 +126,7 @@ def a_dask_bag_has_the_matching_keys_of_the_snapshot(env):
     try:
         from synod.dask import read_bag
     except ImportError:
-        raise Skip("Dask is not installed: apt-get install python3-distributed") from None
+        raise Skip("Dask is not installed (tools/deps --ci)") from None
     c, cluster = started(env, nodes=1)
     c.execute("MSET", "other", 1, *(w for i in range(100) for w in (f"k{i}", i)))
     with Snapshot(cluster) as snapshot:

@@ -28,10 +28,6 @@ return has - amount
 
 
 def client_of(n):
-    try:
-        import redis
-    except ImportError:
-        raise Skip("python3-redis is not installed (tools/deps --ci)") from None
     host, port = n.address
     return redis_py(host=host, port=int(port), socket_timeout=15, decode_responses=True)
 

@@ -18,7 +18,7 @@ if [ -z "${INSIDE:-}" ]; then
     exit
 fi
 
-dist=$1 root=$2
+dist=$1 root=$2 tries=0
 ip link set lo up
 mount --bind -o ro "$root" "$root"
 mount -t proc none "$root/proc"
@@ -64,6 +64,18 @@ synod cluster up >/dev/null
 expect 302 "$(redis-cli -p 7003 DBSIZE)"
 expect 5000 "$(redis-cli -p 7003 STRLEN copy)"
 ok "the data survives a restart"
+
+until synod group list --at 127.0.0.1:7002 | grep ' 1:leader' >/dev/null; do
+    ((++tries < 60))
+    synod group transfer 0 1 --at 127.0.0.1:7002 >/dev/null || true
+    sleep 0.5
+done
+expect OK "$(redis-cli -p 7001 SET before kill)"
+synod cluster kill 1 >/dev/null
+expect 5 "$(redis-cli -p 7002 APPEND before !)"
+expect 'kill!' "$(redis-cli -p 7003 GET before)"
+synod cluster up >/dev/null
+ok "the cluster survives a killed leader"
 
 redis-cli -p 7001 FT.CREATE books ON JSON SCHEMA '$.title' AS title TEXT >/dev/null
 redis-cli -p 7001 JSON.SET book '$' '{"title":"CAFÉ cooking","tags":["ab","cd"]}' >/dev/null

@@ -12,4 +12,5 @@ if get_option('b_sanitize') == 'none' # a sanitizer adds symbols
   foreach name : ['purity', 'layers']
     test(name, python3, args: ['-B', tools / name, meson.project_build_root()], depends: [synod, sim_lib], kwargs: check_test)
   endforeach
+  test('system libraries', find_program(tools / 'system-libraries'), args: synod, kwargs: check_test)
 endif

@@ -25,7 +25,7 @@ from helm import NAME, NAMESPACE, Release
 from kube import ISSUER, api, http
 from network import move_into_a_namespace
 
-LIBRARIES = {"redis-py": ["/usr/bin/python3", "app.py"], "node-redis": ["node", "app.js"], "go-redis": ["./app"]}
+LIBRARIES = {"redis-py": [sys.executable, "app.py"], "node-redis": ["node", "app.js"], "go-redis": ["./app"]}
 APPLICATIONS = [*((library, mode) for library in LIBRARIES for mode in ("streaming", "plain")), ("redis-py", "manual")]
 FLAWLESS = ("node-redis-streaming", "go-redis-streaming", "redis-py-manual")  # no error and no missed message
 LIFETIME_S = 6
@@ -33,7 +33,7 @@ LIFETIME_S = 6
 
 def spawn(env, command, log):
     with open(os.path.join(env.dir, log), "wb") as out:
-        process = subprocess.Popen(command, cwd=env.options.node_modules, env={**os.environ, "PYTHONPATH": "python"},
+        process = subprocess.Popen(command, cwd=env.options.node_modules,
                                    stdout=out, stderr=subprocess.STDOUT, preexec_fn=die_with_parent)
     env.cleanup(lambda: (process.kill(), process.wait()))
     return process

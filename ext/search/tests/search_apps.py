@@ -35,8 +35,9 @@ def redisvl_python(env):
         return os.environ["SYNOD_REDISVL_PYTHON"]
     prefix = os.path.abspath(os.path.join(env.options.node_modules or env.dir, "redisvl"))
     if not os.path.exists(os.path.join(prefix, "bin/python")):
-        run([tool("python3.14"), "-m", "venv", prefix], timeout=120, check=True)  # redisvl rejects Python 3.15
-    run([os.path.join(prefix, "bin/pip"), "install", "--quiet", "redisvl==0.30.0"], timeout=600, check=True)
+        run([sys.executable, "-m", "venv", prefix], timeout=120, check=True)
+    # redisvl runs on Python 3.15, although its metadata excludes that version.
+    run([os.path.join(prefix, "bin/pip"), "install", "--quiet", "--ignore-requires-python", "redisvl==0.30.0"], timeout=600, check=True)
     return os.path.join(prefix, "bin/python")
 
 

@@ -49,6 +49,12 @@
         <artifactId>maven-dependency-plugin</artifactId>
         <version>3.11.0</version>
       </plugin>
+      <plugin>
+        <artifactId>maven-enforcer-plugin</artifactId>
+        <version>3.8.0</version>
+        <executions><execution><goals><goal>enforce</goal></goals></execution></executions>
+        <configuration><rules><requireMavenVersion><version>3.10</version></requireMavenVersion></rules></configuration>
+      </plugin>
     </plugins>
   </build>
 </project>

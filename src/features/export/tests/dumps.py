@@ -80,7 +80,7 @@ def import_and_export_preserve_every_data_type(env):
 @scenario(limit=60, backends=("epoll",))
 def import_and_export_preserve_all_databases(env):
     def each(server):
-        return [redis.Redis(port=server.port, db=db) for db in range(16)]
+        return [redis.Redis(port=server.port, db=db, protocol=2) for db in range(16)]
     c, path = env.cluster(groups=4).up(), f"{env.dir}/synod.rdb"
     with Redis() as source:
         for db in (0, 1, 15):
