@@ -126,6 +126,7 @@ node_sources = files(
   'cluster/health.c',
   'cluster/clock_sync.c',
   'cluster/heartbeat.c',
+  'cluster/initial_layout.c',
   'cluster/join.c',
   'cluster/load_report.c',
   'cluster/map_log.c',
