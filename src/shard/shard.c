@@ -274,7 +274,7 @@ static bool key_is_ours(const struct shard *s, struct bytes key)
     return key.size >= 3 && be16_get(key.data) >= s->slot_lo && be16_get(key.data) < s->slot_hi;
 }
 
-static void write_effect(struct shard *s, uint64_t position, const struct effect *e)
+static void shard_write_effect(struct shard *s, uint64_t position, const struct effect *e)
 {
     switch (e->op) {
     case EFFECT_PUT:
@@ -423,7 +423,7 @@ static bool apply_value(struct shard *s, uint64_t position, struct bytes value, 
         if (e.op == EFFECT_FOLLOW) raise_epoch(&s->follow_epoch.applied, e.follow_epoch);
         if (e.op == EFFECT_MODE) apply_mode(s, position, effect_mode(&e));
         if (s->witness) continue;
-        if (!was_pending) write_effect(s, position, &e);
+        if (!was_pending) shard_write_effect(s, position, &e);
         if (e.op == EFFECT_DISCARD)
             layers_discard(s->layers, s->wiped = position, (struct engine_range){e.key, e.value});
         if (holes->count && writes_to(holes, &e)) s->holes_written_ts = s->commit_ts;
@@ -775,7 +775,7 @@ static void batch_add(struct shard *s, struct view *v)
             buf_append(&s->batch, copied, (size_t)(from - copied));
             copied = r.at;
         }
-        write_effect(s, s->next, &e);
+        shard_write_effect(s, s->next, &e);
         if (e.op == EFFECT_COUNT) key_counts_add_pending(&s->key_counts, effect_count_change(&e));
         if (e.op == EFFECT_CLEAR) key_counts_wipe_pending(&s->key_counts, e.dbs);
         if (e.op == EFFECT_MODE ||
