@@ -20,6 +20,9 @@ add_project_arguments(cc.get_supported_arguments(
   '-Wshadow', '-Wconversion', '-Wstrict-prototypes', '-Wmissing-prototypes', '-Wvla',
   '-Wno-sign-conversion', '-Wno-missing-field-initializers', '-Wno-string-conversion', '-Wno-string-concatenation', '-fno-strict-aliasing',
   '-fno-omit-frame-pointer'), language: 'c')
+if cc.get_id() == 'clang' # its -Wconversion also rejects enums that fit their destination
+  add_project_arguments('-Wno-conversion', language: 'c')
+endif
 # Meson compiles static libraries with -fPIC, under which gcc inlines no public function.
 add_project_arguments('-fno-semantic-interposition', language: 'c')
 add_project_arguments('-D_GNU_SOURCE', '-DSYNOD_VERSION="@0@"'.format(meson.project_version()), language: 'c')
