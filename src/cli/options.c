@@ -124,8 +124,7 @@ const struct option *option_find(const struct option *table, struct bytes name)
 
 void option_suggest(const struct option *table, struct suggestion *s)
 {
-    for (const struct option *o = table; o->name; o++)
-        if (!o->retired) suggest_offer(s, o->name);
+    for (const struct option *o = table; o->name; o++) suggest_offer(s, o->name);
 }
 
 static int choice_parse(const char *command, const char *label, const char *const *choices,
@@ -329,7 +328,7 @@ static void print_help(const struct options *options, struct bytes subcommand, b
     SCOPED_BUF text = buf_copy(bytes_str(options->usage));
     if (options->table->name) buf_printf(&text, "\nOptions:\n");
     for (const struct option *o = options->table; o->name; o++)
-        if (!o->retired && subcommand_accepts(options, subcommand, o))
+        if (subcommand_accepts(options, subcommand, o))
             put_option(options, subcommand, o, o->rare ? &rare : &text);
     if (rare.size && lists_rare)
         buf_printf(&text, "\nRare options:\n%.*s", (int)rare.size, (const char *)rare.data);
@@ -347,7 +346,7 @@ static void print_option_names(const struct options *options, const char *comman
     printf("    '%s%s%.*s --') words_='--help", command, subcommand.size ? " " : "",
            (int)subcommand.size, (const char *)subcommand.data);
     for (const struct option *o = options->table; o->name; o++)
-        if (!o->retired && subcommand_accepts(options, subcommand, o)) printf(" --%s", o->name);
+        if (subcommand_accepts(options, subcommand, o)) printf(" --%s", o->name);
     puts("' ;;");
 }
 
@@ -372,7 +371,7 @@ static void print_completion(const struct options *options, const char *command)
     print_option_names(options, command, BYTES(""));
     for (struct bytes word; next_word(&list, &word);) print_option_names(options, command, word);
     for (const struct option *o = options->table; o->name; o++)
-        if (!o->retired && o->kind != OPTION_FLAG) print_values(command, o);
+        if (o->kind != OPTION_FLAG) print_values(command, o);
 }
 
 bool options_describe(const struct options *options, const char *command, const char *subcommand,

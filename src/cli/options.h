@@ -56,8 +56,7 @@ struct option {
     const char *variable;    /* The environment variable that supplies a missing value, or NULL. */
     /* For the server's OPTION_TEXT: the value may be several arguments; an empty one means NULL. */
     bool words, may_be_empty;
-    bool rare;    /* Only --help-all lists it. */
-    bool retired; /* It still works, but no help, hint or completion mentions it. */
+    bool rare; /* Only --help-all lists it. */
 };
 
 /* The table entry of every command that prints a table. `flag` is a bool. */

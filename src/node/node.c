@@ -431,7 +431,7 @@ struct node *node_new(struct io *io, const struct node_config *config, char *err
     if (has_map) node_on_id_assigned(n);
     bool may_participate = !n->identity.rolled_back && !address_must_wait(n);
     if (has_map && n->identity.bootstrapped && may_participate)
-        node_start_participating(n);
+        node_start_participating(n, false);
     else if (bootstrap_was_seeded(&n->identity) && may_participate)
         bootstrap_finish(n);
     io->client = (struct io_client){loop_iterate, n};

@@ -215,6 +215,7 @@ struct node_lanes {
 struct node_seeds {
     const char *list;      /* comma-separated peer addresses, the same on all nodes; NULL: none */
     uint32_t initial_size; /* this many seeds, from the first, form a new cluster; 0: all */
+    uint32_t wait_ms;      /* for tests: how long the first seed listens for members; 0: 2000 */
     bool never_bootstrap;
     /* The cluster of which this machine has been a member, or 0. Only restored data may then form a
      * new cluster. `host_file` is where the program has recorded that, for messages. */
@@ -241,12 +242,7 @@ struct node_config {
     const char *http;          /* advertised HTTP address, for display only; may be NULL */
     const char *zone;          /* failure domain; may be NULL */
     struct node_lanes lanes;
-    /* Comma-separated node-to-node addresses of the nodes that form a new cluster, identical on
-     * each of them. NULL: use the cluster recorded in the data directory, or create a single-node
-     * cluster. */
-    const char *initial_cluster;
-    const char *join;        /* peer address of any member of the cluster to join; may be NULL */
-    struct node_seeds seeds; /* instead of initial_cluster and join */
+    struct node_seeds seeds; /* without a list, an empty directory becomes a cluster of one node */
     /* Set to join an existing cluster as a witness, a node that votes and keeps the replicated log
      * but stores no data. */
     bool witness;

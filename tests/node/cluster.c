@@ -26,12 +26,47 @@ static void reap_node(struct member *m)
     world_reap(m->cluster->w, m->host, WORLD_EXIT);
 }
 
+static bool has_formed(const struct cluster *c)
+{
+    for (const struct member *m = c->member; m < c->member + c->nodes; m++)
+        if (m->node && !m->config.seeds.never_bootstrap &&
+            (!node_id(m->node) || world_dead(c->w, m->host)))
+            return false;
+    return true;
+}
+
+/* Without the server's note of the reason, the history would report the restart as a crash. */
+static void start_without_history(struct cluster *c, uint32_t host)
+{
+    world_boot(c->w, host);
+    (void)io_file_remove(world_io(c->w, host), NODE_HISTORY_FILE);
+    world_die(c->w, host);
+    world_reap(c->w, host, WORLD_EXIT);
+    cluster_start(c, host);
+}
+
+/* All initial nodes end up starting at the same instant, because many tests depend on the phases of
+ * their timers. The simulator varies these. */
+static void restart_as_initial_node(struct cluster *c, uint32_t host)
+{
+    c->member[host].fatal_message[0] = 0;
+    for (uint32_t i = 0; i < c->nodes && has_formed(c); i++) {
+        const struct node *n = c->member[i].node;
+        if (!n || !node_id(n) || node_is_active(n) || world_dead(c->w, i)) continue;
+        cluster_kill(c, i);
+        start_without_history(c, i);
+    }
+    start_without_history(c, host);
+}
+
 static void on_died(void *ctx, uint32_t host)
 {
     struct cluster *c = ctx;
     struct member *m = &c->member[host];
-    if (!m->may_exit) fail_msg("node %u exited: %s", host + 1, m->fatal_message);
+    bool has_id = strstr(m->fatal_message, "restarts as node");
+    if (!m->may_exit && !has_id) fail_msg("node %u exited: %s", host + 1, m->fatal_message);
     reap_node(m);
+    if (has_id) restart_as_initial_node(c, host);
 }
 
 void cluster_copy_disk(struct cluster *c, uint32_t node)
@@ -50,6 +85,15 @@ void cluster_restore_disk(struct cluster *c, uint32_t node)
     world_restore_disk(c->w, m->host, m->copy);
     engine_mem_disk_free(m->disk);
     m->disk = engine_mem_disk_copy(m->disk_copy);
+}
+
+void cluster_wipe(struct cluster *c, uint32_t node)
+{
+    struct member *m = &c->member[node];
+    assert_null(m->node);
+    world_format(c->w, m->host);
+    engine_mem_disk_free(m->disk);
+    m->disk = engine_mem_disk_new();
 }
 
 static void remove_file(void *ctx, const char *name)
@@ -184,7 +228,8 @@ void cluster_prepare_join(struct cluster *c, uint32_t node, uint32_t through, bo
     assert_int_equal(node, c->nodes);
     c->nodes++;
     member_init(c, node);
-    c->member[node].config.join = c->member[through].peer;
+    c->member[node].config.seeds =
+        (struct node_seeds){c->member[through].peer, .never_bootstrap = true};
     c->member[node].config.witness = witness;
     c->member[node].config.age = c->member[through].config.age;
     c->member[node].config.wal_segment_bytes = c->member[through].config.wal_segment_bytes;
@@ -217,11 +262,11 @@ static void prepare(struct cluster *c, uint64_t seed, uint32_t nodes, uint32_t g
                                              .died = on_died,
                                              .ctx = c});
     for (uint32_t i = 0; i < nodes; i++)
-        at += (size_t)snprintf(c->initial_cluster + at, sizeof c->initial_cluster - at,
-                               "%s10.0.0.%u:17000", i ? "," : "", i + 1);
+        at += (size_t)snprintf(c->seeds + at, sizeof c->seeds - at, "%s10.0.0.%u:17000",
+                               i ? "," : "", i + 1);
     for (uint32_t i = 0; i < nodes; i++) {
         member_init(c, i);
-        c->member[i].config.initial_cluster = nodes > 1 ? c->initial_cluster : NULL;
+        c->member[i].config.seeds = (struct node_seeds){nodes > 1 ? c->seeds : NULL, .wait_ms = 1};
         c->member[i].config.groups = groups;
         c->member[i].config.replicas = replicas;
         c->member[i].config.wal_segment_bytes = 1u << 20;
@@ -388,8 +433,16 @@ static bool settled(struct cluster *c)
     return true;
 }
 
+void cluster_form(struct cluster *c)
+{
+    uint64_t end = world_now(c->w) + 60 * SECOND;
+    while (!has_formed(c) && world_now(c->w) < end) assert_true(world_step(c->w));
+    assert_true(has_formed(c));
+}
+
 void cluster_settle(struct cluster *c)
 {
+    if (any_node(c) && !node_id(any_node(c))) cluster_form(c);
     for (int i = 0; i < 600 && !settled(c); i++) cluster_run(c, 100);
     assert_true(settled(c));
     cluster_run(c, 700); /* lets all nodes learn the leaders */

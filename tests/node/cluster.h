@@ -55,7 +55,7 @@ struct cluster {
     struct world *w;
     uint32_t nodes;
     struct member member[CLUSTER_MAX];
-    char initial_cluster[CLUSTER_MAX * 32];
+    char seeds[CLUSTER_MAX * 32]; /* the initial nodes */
     struct client client[CLIENTS_MAX];
     uint32_t clients;
     const char *standby_source; /* if set, cluster_restore makes a standby of this target */
@@ -92,7 +92,11 @@ void cluster_init_held(struct cluster *c, uint32_t nodes, uint32_t groups, uint3
 /* Like cluster_init, with counters that start at `age`. */
 void cluster_init_aged(struct cluster *c, uint32_t nodes, uint32_t groups, struct node_age age);
 void cluster_deinit(struct cluster *c);
-void cluster_start(struct cluster *c, uint32_t node); /* the node must be down */
+/* The node must be down. An initial node gets its id once all have started and time has passed. It
+ * then restarts by itself, which replaces `member.node`. */
+void cluster_start(struct cluster *c, uint32_t node);
+/* Runs until every running initial node has an id. Fails after one minute. */
+void cluster_form(struct cluster *c);
 /* Expects that a node that is down fails to start, with an error that contains `text`. */
 void cluster_expect_refusal(struct cluster *c, uint32_t node, const char *text);
 /* Starts a new node with an empty disk, which joins through the node `through`. `node` must be the
@@ -101,6 +105,8 @@ void cluster_join(struct cluster *c, uint32_t node, uint32_t through);
 void cluster_join_witness(struct cluster *c, uint32_t node, uint32_t through);
 /* Like those two, but the test may change the member's `config` and then calls cluster_start. */
 void cluster_prepare_join(struct cluster *c, uint32_t node, uint32_t through, bool witness);
+/* Gives a node that is down an empty disk. Its options stay the same. */
+void cluster_wipe(struct cluster *c, uint32_t node);
 /* Stops the node abruptly. Its disk is kept. */
 void cluster_kill(struct cluster *c, uint32_t node);
 /* Blocks or unblocks the node's links to all other nodes, in both directions. */

@@ -24,7 +24,7 @@ static inline uint32_t add_clone(struct cluster *c, uint32_t of)
 {
     uint32_t i = add_twin(c, of);
     struct member *m = &c->member[i];
-    m->config.join = NULL;
+    m->config.seeds.list = NULL;
     m->copy = world_copy_disk(c->w, of);
     m->disk_copy = engine_mem_disk_copy(c->member[of].disk);
     cluster_restore_disk(c, i);

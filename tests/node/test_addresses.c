@@ -4,15 +4,14 @@
 
 #include "node/core/core.h"
 
-static void change_address(struct cluster *c, uint32_t node, uint32_t port,
-                           const char *initial_cluster)
+static void change_address(struct cluster *c, uint32_t node, uint32_t port, const char *seeds)
 {
     struct member *m = &c->member[node];
     static char before[CLUSTER_MAX][sizeof m->peer];
     cluster_kill(c, node);
     m->config.address.moved_from = strcpy(before[node], m->peer);
     snprintf(m->peer, sizeof m->peer, "10.0.0.%u:%u", node + 1, port);
-    m->config.initial_cluster = initial_cluster;
+    m->config.seeds.list = seeds;
 }
 
 static void expect_address_known(struct cluster *c, uint32_t observer, uint32_t node)
@@ -53,7 +52,7 @@ TEST(a_cluster_reconnects_after_all_nodes_change_their_addresses)
         change_address(&c, n, 18000 + n, n ? "10.0.0.1:18000" : "10.0.0.3:18002,10.0.0.1:18000");
     for (uint32_t n = 0; n < 3; n++) cluster_start(&c, n);
     expect_working(&c);
-    for (uint32_t n = 0; n < 3; n++) c.member[n].config.initial_cluster = NULL;
+    for (uint32_t n = 0; n < 3; n++) c.member[n].config.seeds.list = NULL;
     cluster_kill(&c, 0), cluster_kill(&c, 1), cluster_kill(&c, 2);
     for (uint32_t n = 0; n < 3; n++) cluster_start(&c, n);
     expect_working(&c);

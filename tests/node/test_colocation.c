@@ -195,7 +195,7 @@ TEST(an_initial_node_with_other_rules_is_rejected_until_its_option_is_corrected)
     cluster_start(&c, 2);
     cluster_run(&c, 3000);
     assert_null(c.member[2].node);
-    assert_non_null(strstr(c.member[2].fatal_message, "different colocation rules"));
+    assert_non_null(strstr(c.member[2].fatal_message, "created the cluster with other options"));
     c.member[2].config.colocate = "app:*:";
     for (uint32_t i = 0; i < 3; i++)
         if (!c.member[i].node) cluster_start(&c, i);

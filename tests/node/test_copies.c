@@ -123,24 +123,16 @@ static void take_address_back(bool loses_first_connection)
 {
     struct cluster c;
     start_with_data(&c);
-    struct member *m = &c.member[2];
-    struct node_config own = m->config;
     client_check(client_open(&c, 0), "SYNOD SET moves-max 0", "+OK\r\n");
     cluster_kill(&c, 2);
     cluster_copy_disk(&c, 2);
-    world_format(c.w, 2);
-    engine_mem_disk_free(m->disk);
-    m->disk = engine_mem_disk_new();
-    m->config.initial_cluster = NULL;
-    m->config.groups = m->config.replicas = 0;
-    m->config.join = c.member[0].peer;
+    cluster_wipe(&c, 2);
     cluster_start(&c, 2);
     cluster_run(&c, 8000);
     assert_int_equal(node_replacement(c.member[0].node, 3), 4);
     cluster_kill(&c, 2), cluster_kill(&c, 1);
     cluster_run(&c, 2000);
     cluster_restore_disk(&c, 2);
-    m->config = own;
     cluster_start(&c, 2);
     if (loses_first_connection) {
         while (!node_peer(c.member[0].node, 3)->out_ready) assert_true(world_step(c.w));

@@ -313,7 +313,7 @@ TEST(a_host_is_drained_and_removed_as_a_whole_if_enough_hosts_remain, CI)
     expect_replicas(&c, "1101102");
     expect(&c, 0, "SYNOD NODE REMOVE 6", "+OK*");
     run(&c, 2000);
-    assert_non_null(strstr(c.member[2].fatal_message, "was removed"));
+    assert_int_equal(row_of(&c, 3)->state, RING_NODE_REMOVED);
     assert_non_null(strstr(c.member[5].fatal_message, "was removed"));
     cluster_deinit(&c);
 }

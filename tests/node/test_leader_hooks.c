@@ -97,6 +97,7 @@ static const struct feature index_feature = {
 static void start(struct fixture *f)
 {
     cluster_start(&f->c, 0);
+    cluster_form(&f->c);
     f->n = f->c.member[0].node;
     assert_null(f->n->hooks.features[INDEX_ID]);
     f->n->hooks.features[INDEX_ID] = &index_feature;

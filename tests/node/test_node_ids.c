@@ -48,7 +48,6 @@ static void start_seeded(struct cluster *c)
 {
     cluster_prepare(c, CLUSTER_MAX, 0, 0);
     for (uint32_t i = 0; i < CLUSTER_MAX; i++) {
-        c->member[i].config.initial_cluster = NULL;
         c->member[i].config.seeds.list = SEEDS;
         c->member[i].config.wal_segment_bytes = 128u << 10;
         c->member[i].may_exit = true;
@@ -59,9 +58,7 @@ static void start_seeded(struct cluster *c)
 static void lose_disk(struct cluster *c, uint32_t host)
 {
     cluster_kill(c, host);
-    world_format(c->w, host);
-    engine_mem_disk_free(c->member[host].disk);
-    c->member[host].disk = engine_mem_disk_new();
+    cluster_wipe(c, host);
 }
 
 TEST(seventy_replacements_keep_the_data_and_never_repeat_an_id, CI)
@@ -114,7 +111,6 @@ static void remove_spare_and_replace_its_peers(struct cluster *c, bool reused)
 static void expect_spare_to_stop_as_removed(struct cluster *c)
 {
     c->member[SPARE].config.seeds.list = NULL;
-    c->member[SPARE].config.join = SEEDS;
     cluster_start(c, SPARE);
     cluster_run(c, 3000);
     assert_non_null(strstr(c->member[SPARE].fatal_message, "node 4 was removed"));
@@ -150,6 +146,9 @@ TEST(a_removed_node_without_a_row_or_a_map_does_not_get_a_new_row)
     assert_int_equal(io_file_remove(world_io(c.w, SPARE), "ring"), 0);
     world_die(c.w, SPARE);
     world_reap(c.w, SPARE, WORLD_EXIT);
-    expect_spare_to_stop_as_removed(&c);
+    cluster_start(&c, SPARE);
+    cluster_run(&c, 3000);
+    assert_non_null(strstr(c.member[SPARE].fatal_message, "set aside, because it was removed"));
+    assert_true(is_whole(&c, 3));
     cluster_deinit(&c);
 }

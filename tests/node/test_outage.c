@@ -344,64 +344,15 @@ TEST(every_node_logs_moves_splits_and_merges)
     end(&c);
 }
 
-/* Replaces the disk of a node that is down by an empty one. */
-static void lose_disk(struct cluster *c, uint32_t node)
-{
-    world_format(c->w, node);
-    engine_mem_disk_free(c->member[node].disk);
-    c->member[node].disk = engine_mem_disk_new();
-}
-
 TEST(a_new_cluster_logs_which_node_it_waits_for)
 {
     struct cluster c;
     begin(&c, 3, GROUPS);
-    for (uint32_t i = 0; i < 3; i++) cluster_kill(&c, i), lose_disk(&c, i);
+    for (uint32_t i = 0; i < 3; i++) cluster_kill(&c, i), cluster_wipe(&c, i);
     cluster_start(&c, 0);
     cluster_start(&c, 1);
     cluster_run(&c, 40000);
-    assert_int_equal(logged(0, "WARN waiting for node 3 at 10.0.0.3:17000: "), 2);
-    assert_int_equal(logged(0, "waiting for node 2"), 0);
+    assert_int_equal(logged(0, "WARN waiting for a cluster: seed 10.0.0.3:17000 does not"), 8);
+    assert_int_equal(logged(0, "10.0.0.2"), 0);
     end(&c);
-}
-
-static void join_after_a_refused_start(bool removed)
-{
-    struct cluster c;
-    struct member *m = &c.member[3];
-    begin(&c, 4, 4);
-    cluster_kill(&c, 3);
-    lose_disk(&c, 3);
-    /* marks the node dead, and removes it once it has no replicas */
-    for (int i = 0; removed && i < 3; i++) {
-        cluster_run(&c, 10000);
-        client_sendf(clients[0], "SYNOD NODE REMOVE 4");
-    }
-    m->may_exit = true;
-    cluster_start(&c, 3);
-    cluster_run(&c, 2000);
-    assert_null(m->node);
-    assert_non_null(strstr(m->fatal_message, "start with --seeds 10.0.0."));
-
-    m->config.initial_cluster = NULL;
-    m->config.groups = m->config.replicas = 0;
-    m->config.seeds = (struct node_seeds){c.member[0].peer, .never_bootstrap = true};
-    cluster_start(&c, 3);
-    cluster_run(&c, 2000);
-    assert_non_null(strstr(m->fatal_message, "restarts to join"));
-    cluster_start(&c, 3); /* the server does this by itself */
-    cluster_run(&c, 15000);
-    assert_int_equal(node_id(m->node), 5);
-    client_check(client_open(&c, 3), "SET a b", "+OK\r\n");
-    end(&c);
-}
-
-TEST(a_node_that_was_refused_for_its_lost_disk_joins_as_advised)
-{
-    join_after_a_refused_start(false);
-}
-
-TEST(the_advice_is_also_given_after_the_old_id_was_removed)
-{
-    join_after_a_refused_start(true);
 }

@@ -88,13 +88,9 @@ REMEDY(NODE_DEAD, a_dead_node_is_removed)
 REMEDY(NODE_REPLACED, a_host_that_was_replaced_at_its_address_needs_only_its_moves, CI)
 {
     remedy_start(r, 3);
-    struct member *m = &r->c->member[2];
     remedy_call(r, "SYNOD SET moves-max 0");
     cluster_kill(r->c, 2);
-    world_format(r->c->w, 2);
-    engine_mem_disk_free(m->disk), m->disk = engine_mem_disk_new();
-    m->config.initial_cluster = NULL, m->config.groups = 0;
-    m->config.join = r->c->member[0].peer;
+    cluster_wipe(r->c, 2);
     cluster_start(r->c, 2);
     remedy_await(r, 30);
     assert_null(strstr((const char *)r->reply.data, "network to"));

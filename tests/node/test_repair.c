@@ -587,6 +587,7 @@ struct roles {
 static struct roles flush_beyond_the_followers(struct cluster *c, uint32_t nodes)
 {
     start(c, nodes);
+    cluster_run(c, 5); /* The followers must flush after their last report. */
     uint32_t leader = cluster_leader(c, 0);
     struct roles r = {leader, (leader + 1) % nodes, (leader + 2) % nodes};
     cluster_kill(c, r.receiver);

@@ -110,7 +110,6 @@ static void prepare(struct cluster *c, void **state, uint32_t nodes, uint32_t gr
 static void use_seeds(struct cluster *c)
 {
     for (uint32_t i = 0; i < c->nodes; i++) {
-        c->member[i].config.initial_cluster = NULL;
         c->member[i].config.seeds.list = SEEDS;
         c->member[i].may_exit = true;
     }
@@ -188,10 +187,13 @@ RESTORED_TEST(users_are_in_force_before_the_cluster_forms)
 {
     struct cluster c;
     prepare(&c, state, 4, 1, 3);
+    for (uint32_t i = 0; i < 4; i++) cluster_start(&c, i);
+    while (!node_id(c.member[3].node)) assert_true(world_step(c.w));
+    cluster_isolate(&c, 3, true); /* This node has no replica. */
     for (int start = 0; start < 2; start++) {
-        cluster_start(&c, 3); /* This node has no replica. */
         client_check(client_open(&c, 3), "GET counter", "-NOAUTH Authentication required.\r\n");
         cluster_kill(&c, 3);
+        cluster_start(&c, 3);
     }
     cluster_deinit(&c);
 }
@@ -252,18 +254,17 @@ RESTORED_TEST(flushdb_keeps_restored_tokens)
 RESTORED_TEST(nodes_with_different_rows_form_no_cluster, CI)
 {
     enum { EMPTY, OTHER_TIME, OTHER_ROWS, CASES };
-    for (int i = 0; i < 2 * CASES; i++) {
+    for (int i = 0; i < CASES; i++) {
         struct cluster c;
         struct engine_mem_disk *other = engine_mem_disk_copy(*state);
         cluster_prepare(&c, 3, 1, 3);
-        if (i >= CASES) use_seeds(&c);
-        if (i % CASES == OTHER_ROWS) {
+        if (i == OTHER_ROWS) {
             struct engine_mem_disk *own = c.member[0].disk;
             c.member[0].disk = other;
             cluster_put_row(&c, 0, BYTES("\0\1otoken"), BYTES("reply"));
             c.member[0].disk = own;
         }
-        if (i % CASES != EMPTY) restore(&c, 0, other, i % CASES == OTHER_TIME ? 1001 : 1000);
+        if (i != EMPTY) restore(&c, 0, other, i == OTHER_TIME ? 1001 : 1000);
         restore(&c, 1, *state, 1000), restore(&c, 2, *state, 1000);
         for (uint32_t node = 0; node < 3; node++) c.member[node].may_exit = true;
         for (int step = 0; step < 50; step++) {
@@ -321,18 +322,16 @@ RESTORED_TEST(a_backup_of_an_unsupported_cluster_version_is_refused)
 
 RESTORED_TEST(options_that_contradict_the_backup_are_refused)
 {
-    static const char *const messages[] = {"--join", "--colocate", "--hold-cluster-version",
+    static const char *const messages[] = {"--colocate", "--hold-cluster-version",
                                            "--databases 6 or more"};
-    for (int i = 0; i < 4; i++) {
+    for (int i = 0; i < 3; i++) {
         struct cluster c;
         char error[400] = "";
         prepare(&c, state, 1, 0, 0);
         struct node_config config = c.member[0].config;
-        config.initial_cluster = NULL;
-        config.join = i == 0 ? "10.0.0.2:17000" : NULL;
-        config.colocate = i == 1 ? "more:*:" : NULL;
-        config.hold_cluster_version = i == 2;
-        config.databases = i == 3 ? 5 : 6;
+        config.colocate = i == 0 ? "more:*:" : NULL;
+        config.hold_cluster_version = i == 1;
+        config.databases = i == 2 ? 5 : 6;
         config.engine = engine_mem_open(c.member[0].disk);
         world_boot(c.w, 0), world_enter(c.w, 0);
         assert_null(node_new(world_io(c.w, 0), &config, error, sizeof error));

@@ -4,6 +4,7 @@
 #include "cluster.h"
 
 #include "base/prng.h"
+#include "node/wire/identity.h"
 #include "ring/ring.h"
 
 #include <stdlib.h>
@@ -21,8 +22,7 @@ static void deployment_init(struct deployment *d, uint32_t running)
     *d = (struct deployment){0};
     cluster_prepare(&d->c, CLUSTER_MAX, 0, 0);
     for (uint32_t i = 0; i < CLUSTER_MAX; i++) {
-        d->c.member[i].config.initial_cluster = NULL;
-        d->c.member[i].config.seeds.list = SEEDS;
+        d->c.member[i].config.seeds = (struct node_seeds){SEEDS};
         d->c.member[i].config.wal_segment_bytes = 128u << 10;
         d->c.member[i].may_exit = true;
         d->wanted[i] = i < running;
@@ -88,9 +88,7 @@ static void crash(struct deployment *d, uint32_t i)
 static void lose_disk(struct deployment *d, uint32_t i)
 {
     crash(d, i);
-    world_format(d->c.w, i);
-    engine_mem_disk_free(d->c.member[i].disk);
-    d->c.member[i].disk = engine_mem_disk_new();
+    cluster_wipe(&d->c, i);
 }
 
 static void check(struct deployment *d, uint32_t i, const char *line, const char *reply)
@@ -137,6 +135,52 @@ TEST(a_disk_that_is_lost_before_the_first_map_is_replaced)
         await_whole(&d);
         cluster_deinit(&d.c);
     }
+}
+
+/* A silent fourth seed prolongs the rounds of the second. The others therefore dial it as members
+ * while it still holds their earlier answers. */
+TEST(an_initial_seed_takes_its_replicas_although_it_could_join)
+{
+    struct cluster c;
+    cluster_prepare(&c, 4, 3, 1);
+    world_block(c.w, 1, 3, true);
+    world_boot(c.w, 3); /* refuses the others at once */
+    world_die(c.w, 3), world_reap(c.w, 3, WORLD_EXIT);
+    for (uint32_t i = 0; i < 3; i++) {
+        c.member[i].config.seeds.initial_size = 3;
+        cluster_start(&c, i);
+    }
+    cluster_settle(&c);
+    client_check(client_open(&c, 2), "MSET a 1 b 2 c 3", "+OK\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(a_new_cluster_does_not_wait_for_leases_that_nobody_has_granted)
+{
+    struct cluster c;
+    cluster_prepare(&c, 3, 0, 0);
+    for (uint32_t i = 0; i < 3; i++) {
+        c.member[i].config.timing.lease_ms = 5000;
+        cluster_start(&c, i);
+    }
+    cluster_run(&c, 2000);
+    assert_int_not_equal(cluster_leader(&c, 0), UINT32_MAX);
+    cluster_deinit(&c);
+}
+
+/* Earlier releases derived the cluster id from the addresses alone. */
+TEST(a_directory_that_got_its_id_without_seeds_and_never_took_part_is_refused)
+{
+    struct cluster c;
+    struct identity id = {.cluster = 7, .node = 1, .disk = 1, .groups = 1, .replicas = 3};
+    cluster_prepare(&c, 3, 0, 0);
+    for (; id.node_count < 3; id.node_count++)
+        strcpy(id.address[id.node_count + 1], c.member[id.node_count].peer);
+    world_boot(c.w, 0), world_enter(c.w, 0);
+    assert_int_equal(identity_save(world_io(c.w, 0), &id), 0);
+    world_leave(c.w, 0), world_die(c.w, 0), world_reap(c.w, 0, WORLD_EXIT);
+    cluster_expect_refusal(&c, 0, "never took part");
+    cluster_deinit(&c);
 }
 
 TEST(an_empty_first_seed_that_reaches_nobody_waits)

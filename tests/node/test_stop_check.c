@@ -181,12 +181,7 @@ TEST(a_replacement_node_catches_up_only_with_all_its_replicas)
     write_keys(k, 100);
     client_check(k, "SYNOD SET dead-node-timeout-ms 1000", "+OK\r\n");
     cluster_kill(&c, 2);
-    world_format(c.w, 2);
-    engine_mem_disk_free(c.member[2].disk);
-    c.member[2].disk = engine_mem_disk_new();
-    c.member[2].config.initial_cluster = NULL;
-    c.member[2].config.groups = c.member[2].config.replicas = 0;
-    c.member[2].config.join = c.member[0].peer;
+    cluster_wipe(&c, 2);
     cluster_run(&c, 6000);
     cluster_start(&c, 2);
     for (int i = 0; !passes(&c, 2, stop_check_caught_up); i++) {

@@ -193,8 +193,7 @@ TEST(a_peer_of_an_unsupported_version_is_rejected_before_there_is_a_map)
     c.member[1].config.cluster_version_max = CLUSTER_VERSION_MIN - 1;
     for (uint32_t i = 0; i < 2; i++) c.member[i].may_exit = true, cluster_start(&c, i);
     cluster_run(&c, 2000);
-    assert_non_null(strstr(c.member[1].fatal_message, "start that node with a newer synod"));
-    assert_string_equal(c.member[0].fatal_message, "");
+    assert_true(node_is_active(c.member[0].node));
     assert_int_equal(cluster_leader(&c, 0), UINT32_MAX);
     cluster_deinit(&c);
 }

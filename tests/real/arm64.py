@@ -190,7 +190,8 @@ def answers_stay_the_same_while_the_data_moves_to_arm64_and_back(env):
         do(cluster, "SYNOD", "NODE", "DRAIN", old.id)
         cluster.settled({new.id: (GROUPS, GROUPS)}, replicas=1, seconds=SLOW_S)
         expect(cluster.execute("SYNOD", "NODE", "REMOVE", old.id, node=new) == b"OK")
-        old.ended(SLOW_S)
+        until(SLOW_S, "the old node logs its removal", lambda old=old: "was removed" in old.log_text())
+        old.kill()
         write_and_compare(round_number + 1)
 
 

@@ -161,7 +161,7 @@ def mistakes_get_clear_errors(env):
     c = env.cluster(nodes=1, groups=2, cores=2)
     n = c.nodes[0]
     refused(n.command(["--memory", "200"]), "at least 256 MiB", status=2)
-    refused([c.synod, "server", "--data", n.dir, "--cores", "2", "--witness", "--join", "127.0.0.1:1"], "remove --cores", status=2)
+    refused([c.synod, "server", "--data", n.dir, "--cores", "2", "--witness", "--seeds", "127.0.0.1:1"], "remove --cores", status=2)
     with socket.create_server((n.host, n.port + 2)):
         expect(n.start().ended() == 1 and f"lane 1: cannot listen on 127.0.0.1:{n.port + 2}" in n.log_text(), n.log_text()[-600:])
     c.up()
@@ -254,7 +254,10 @@ def hosts_join_fail_stop_and_leave_under_load(env):
         until(60, "a host may stop", lambda: first.status()["cluster"]["safe_to_stop"]["safe"])
         for verb in ("drain", "remove"):
             run([c.synod, "node", verb, f"127.0.0.1:{c.nodes[2].port}", "--wait", *at], timeout=120, check=True)
-        expect(c.nodes[2].ended() == 1 and "this host was removed" in c.nodes[2].log_text(), c.nodes[2].log_text()[-600:])
+        until(20, "the host logs its removal", lambda: re.search(r"lane 0: .*was removed", c.nodes[2].log_text()))
+        c.nodes[2].kill()
+        c.nodes[2].start_args = []
+        expect(c.nodes[2].start().ended() == 1 and "this host was removed" in c.nodes[2].log_text(), c.nodes[2].log_text()[-600:])
         until(10, "six nodes remain", lambda: len(first.status()["nodes"]) == 6)
         refused([c.synod, "node", "drain", "self", *at], "would leave 2 hosts")
     load.check(first, at_least=100)

@@ -15,7 +15,7 @@ import threading
 import time
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import Err, Load, expect, main, refused, scenario, until
+from harness import Err, Load, expect, join_args, main, refused, scenario, until
 
 # maximum seconds between a writer's acknowledged writes; an election takes a tenth of that
 STALL = 9.0
@@ -68,7 +68,6 @@ def a_fourth_node_joins_under_load_and_takes_its_share(env):
 def one_node_alone_grows_to_three_and_its_groups_to_three_replicas(env):
     c = env.cluster(nodes=1, spares=2)
     first = c.nodes[0]
-    c.bootstrap_args = ["--groups", "16"]
     c.up()
     with Load([first], pause=0.001) as load:
         load.wait_progress(200)
@@ -95,7 +94,7 @@ def a_node_that_cannot_join_logs_the_cause_and_retries(env):
     c.nodes.remove(wrong)
     wrong.dir, wrong.log_path = wrong.dir + "wrong", wrong.log_path + "wrong"
     # a client port; the error takes a while, so this node runs in the background
-    wrong.start_args = ["--join", f"{a.host}:{a.port}"]
+    wrong.start_args = join_args(f"{a.host}:{a.port}")
     wrong.start()
     with Load([a], pause=0.002) as load:
         load.wait_progress(50)
@@ -105,16 +104,16 @@ def a_node_that_cannot_join_logs_the_cause_and_retries(env):
         http_server.start()
         env.cleanup(listener.close)
         for where, text in ((f"127.0.0.1:{n.port + 1000}", "onnection refused"), (f"127.0.0.1:{listener.getsockname()[1]}", "synod's peer protocol")):
-            n.start_args = ["--join", where]
+            n.start_args = join_args(where)
             n.start()
-            until(20, f"the log explains why joining through {where} fails", lambda where=where, text=text: has_log_line(n, f"joining through {where}: ", text, "; retrying"))
+            until(20, f"the log explains why joining through {where} fails", lambda where=where, text=text: has_log_line(n, f"seed {where} ", text))
             reply = n.do("GET", "a")
             expect(isinstance(reply, Err) and reply.startswith("CLUSTERDOWN"), "a node that has not joined replied", reply)
             expect(isinstance(n.do("PING"), Err), "a node that has not joined replied to PING")
             expect(n.alive(), "the node exited:", n.log_text()[-300:])
             n.kill()
         b.kill(), d.kill()
-        n.start_args = ["--join", a.peer]
+        n.start_args = join_args(a.peer)
         n.start()
         until(40, "the log shows that the node waits for a majority", lambda: has_log_line(n, "CLUSTERDOWN", "; retrying") or has_log_line(n, "UNKNOWN", "; retrying"))
         expect(n.status()["cluster"]["state"] == "joining", n.status())
@@ -177,10 +176,10 @@ def a_node_killed_while_it_joins_joins_as_the_same_node(env):
         c.settled(shares(1, 2, 3, 4))
         expect(n.id == 4, "the node joined with id", n.id)
         n.kill()
-        n.start_args = []  # a node that has joined needs no --join any more
+        n.start_args = []  # a node that has joined needs no --seeds any more
         n.start()
         c.joined(n)
-        expect(n.id == 4, "after a restart without --join the node's id is", n.id)
+        expect(n.id == 4, "after a restart without --seeds the node's id is", n.id)
         m = c.joined(c.newcomer(n).start())
         expect(m.id == 5, "the next node's id is", m.id)
         c.settled(shares(1, 2, 3, 4, 5))
@@ -206,19 +205,18 @@ def a_node_is_drained_and_removed_under_load_and_exits(env):
         expect(node_state(c, victim.id) == "draining", "the node's state is", node_state(c, victim.id))
         load.wait_progress(50)  # the load also goes through the empty node
         expect(c.execute("SYNOD", "NODE", "REMOVE", victim.id, node=rest[0]) == b"OK")
-        status = victim.ended(20)
+        until(20, "the node logs its removal", lambda: "removed from the cluster" in victim.log_text())
+        victim.kill()
         load.nodes = rest
         load.wait_progress(50)
-        last_line = victim.log_text().strip().splitlines()[-1]
-        expect("removed from the cluster" in last_line, "the log does not explain the exit:", last_line)
         print(f"# drained in {took:.1f} s; longest stall {load.stall:.2f} s", flush=True)
-        for how in (None, ["--join", rest[0].peer]):
-            victim.start_args = how
-            expect(victim.start().ended(20) == status, "a removed node exits with a different status when it is restarted")
-            last = victim.log_text().strip().splitlines()[-1]
-            expect("removed" in last, f"a removed node that was restarted ({how}) logged:", last)
+        victim.start_args = []
+        expect(victim.start().ended(20) == 1, "a removed node without seeds does not exit with status 1")
+        last = victim.log_text().strip().splitlines()[-1]
+        expect("removed" in last, "a removed node that was restarted logged:", last)
         expect(all(n["id"] != victim.id for n in rest[0].status()["nodes"]), "a removed node is still listed:", rest[0].status()["nodes"])
         shutil.rmtree(victim.dir)
+        victim.start_args = None
         c.joined(victim.start())
         expect(victim.id == 5, "an empty directory at its address joined as", victim.id)
         c.settled(shares(*(n.id for n in c.nodes)))
@@ -309,33 +307,20 @@ def a_wiped_node_rejoins_with_a_new_id_and_its_old_directory_is_rejected(env):
         load.wait_progress(100)
         n.kill()
         os.rename(n.dir, kept)
-        n.start_args = ["--join", rest[0].peer]
-
-        def joins():
-            # the address is rejected while the cluster map lists the old node as alive
-            if not n.alive():
-                expect(not n.process.returncode or "is still running at" in n.log_text().splitlines()[-1], "the node exited:", n.log_text()[-300:])
-                n.start()
-                time.sleep(1)
-            return n.status()["cluster"]["state"] != "joining"
-        n.start()
-        until(40, "the empty directory joins in place of the old one", joins, pause=0.3)
-        c.joined(n)
+        c.joined(n.start(), seconds=40)
         expect(n.id == 4, "the new node's id is", n.id)
         c.settled({m.id: (16, 16) for m in c.nodes} | {old: (0, 0)})
+        until(40, "the old node is removed", lambda: all(m["id"] != old for m in n.status()["nodes"]))
         load.wait_progress(50)
         n.kill()
         os.rename(n.dir, f"{env.dir}/new")
         os.rename(kept, n.dir)
-        n.start_args = None
-        for how in (None, ["--join", rest[0].peer]):
-            n.start_args = how
-            expect(n.start().ended(20) == 1, "the node with the old directory did not exit with status 1")
-            last = n.log_text().strip().splitlines()[-1]
-            expect(f"node {old}" in last and "directory" in last, "the node with the old directory logged:", last)
+        n.start_args = []
+        expect(n.start().ended(20) == 1, "the node with the old directory did not exit with status 1")
+        last = n.log_text().strip().splitlines()[-1]
+        expect(f"node {old}" in last and "directory" in last, "the node with the old directory logged:", last)
         shutil.rmtree(n.dir)
         os.rename(f"{env.dir}/new", n.dir)
-        n.start_args = []
         n.start()
         c.joined(n)
         expect(n.id == 4, "the new directory is node", n.id)

@@ -16,13 +16,12 @@ import select
 import shutil
 import socket
 import struct
-import subprocess
 import sys
 import time
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from clock import Clock
-from harness import Err, Load, Skip, die_with_parent, encode, expect, free_ports, main, refused, run, scenario, until
+from harness import Err, Load, Skip, encode, expect, free_ports, main, refused, run, scenario, until
 
 KIB, MIB = 1 << 10, 1 << 20
 BLOCK = 4096
@@ -271,13 +270,10 @@ def hello_of_another_cluster(env):
     """Returns the first frame that a node of another cluster sends. The test poses as that node's
     peer.
     """
-    listener = socket.create_server(("127.0.0.1", 0))
+    sender, peer = env.cluster(nodes=2, groups=1).up().nodes
+    peer.kill()
+    listener = until(10, "the peer port is free", lambda: socket.create_server((peer.host, peer.port + 10000)))
     listener.settimeout(10)
-    other = env.cluster(nodes=1, groups=1)
-    port = listener.getsockname()[1]
-    process = subprocess.Popen([env.synod, "server", "--data", other.nodes[0].dir, "--listen", f"127.0.0.1:{other.nodes[0].port}",
-                                "--initial-cluster", f"{other.nodes[0].peer},127.0.0.1:{port}", "--io", env.io],
-                               stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, preexec_fn=die_with_parent)
     try:
         conn = listener.accept()[0]
         conn.settimeout(10)
@@ -289,8 +285,7 @@ def hello_of_another_cluster(env):
         conn.close()
         return frame
     finally:
-        process.kill()
-        process.wait()
+        sender.kill()
         listener.close()
 
 
@@ -356,18 +351,6 @@ def non_members_at_the_peer_port_are_rejected_and_change_nothing(env):
     c.expect_equal_digests()
 
 
-@scenario()
-def a_node_with_a_different_initial_cluster_is_rejected_and_exits(env):
-    c = env.cluster().up()
-    other_cluster = env.cluster(nodes=1)
-    n = other_cluster.nodes[0]
-    n.extra = ["--initial-cluster", f"{n.peer},{c.nodes[0].peer},{c.nodes[1].peer}"]
-    n.start()
-    expect(n.ended() == 1, "the exit status is not 1; log:", n.log_text()[-300:])
-    expect("belongs to cluster" in n.log_text() and "the same --seeds" in n.log_text(), n.log_text()[-300:])
-    expect(c.nodes[0].do("SET", "a", "1") == b"OK")
-
-
 # ---- startup ----
 
 @scenario(needs_server=False)
@@ -377,7 +360,7 @@ def wrong_arguments_are_reported_in_one_line(env):
     base = [env.synod, "server", "--data", f"{env.dir}/w", "--listen", f"127.0.0.1:{port}"]
     for args, status, text in (
             (["--groups", "0"], 2, "groups"), (["--groups", "many"], 2, "groups"), (["--io", "kqueue"], 2, "io"), (["--nosuch"], 2, "nosuch"),
-            (["--initial-cluster", f"127.0.0.1:{port + 1},127.0.0.1:{port + 2}"], 2, "--initial-cluster"), (["--read-mode", "guess"], 2, "read-mode"),
+            (["--seeds", "a,,b"], 2, "--seeds"), (["--read-mode", "guess"], 2, "read-mode"),
             (["--colocate", "app:*"], 2, "must not end with *"), (["--colocate", "-bul:*:"], 2, "does not exist"),
             (["--replicas", "3"], 1, "replicas"), (["--fault", "gremlins=1"], 1, "fault"), (["--config", f"{env.dir}/none"], 1, "none")):
         refused(base + args, text, status=status)

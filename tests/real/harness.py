@@ -214,6 +214,14 @@ def die_with_parent():
     LIBC.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
 
 
+def seed_args(nodes):
+    return ["--seeds", ",".join(n.peer for n in nodes)]
+
+
+def join_args(peer):
+    return ["--seeds", peer, "--bootstrap", "no"]
+
+
 class Node:
     """One `synod server` process, its directory, and its output."""
 
@@ -373,7 +381,7 @@ class Cluster:
         self.spares = addresses
         for _ in range(len(addresses) - spares):
             self._add()
-        self.bootstrap_args = ["--initial-cluster", ",".join(n.peer for n in self.nodes)]
+        self.bootstrap_args = seed_args(self.nodes) if len(self.nodes) > 1 else []
         self.bootstrap_args += ["--groups", str(groups)] if groups != "auto" else []
         self.bootstrap_args += ["--replicas", str(replicas)] if replicas else []
         env.clusters.append(self)
@@ -393,9 +401,9 @@ class Cluster:
         """Returns a new node, not yet started, that will join through `via` (default: any running
         node).
         """
-        via = via or self.any()
+        args = join_args((via or self.any()).peer)
         n = self._add()
-        n.start_args = ["--join", via.peer]
+        n.start_args = args
         return n
 
     def joined(self, n, seconds=30):
@@ -924,7 +932,7 @@ def server_variables(s, seed):
     """Returns the options of all servers of a scenario, as variables, because `synod cluster up`
     starts servers too. Half of the scenarios get I/O threads, whose connections move at random.
     """
-    variables = {} if s.real_timers else {"SYNOD_SLOW_TIMERS": "5"}
+    variables = {"SYNOD_SEEDS_WAIT": "1ms"} | ({} if s.real_timers else {"SYNOD_SLOW_TIMERS": "5"})
     if IO_THREADS or coin(s.fn.__name__, seed, "threads"):
         variables.update(SYNOD_IO_THREADS=IO_THREADS or "2", SYNOD_FAULT="move-one-in=64")
     return variables

@@ -19,7 +19,7 @@ import time
 
 from clock import Clock
 from disk import Disk
-from harness import Err, ThreadGroup, die_with_parent, expect, run, until
+from harness import Err, ThreadGroup, die_with_parent, expect, join_args, run, until
 from network import Network
 
 Layout = collections.namedtuple("Layout", "nodes replicas groups witness io read_mode zones")
@@ -290,7 +290,7 @@ class Nemesis:
         new, old = self.spare, self.rng.choice(self.cluster.others(self.witness))
         self.set_transfer_rate("2mb")
         with self.span("join", [new]):
-            new.start_args, self.programs[new] = ["--join", self.cluster.others(old)[0].peer], self.programs[old]
+            new.start_args, self.programs[new] = join_args(self.cluster.others(old)[0].peer), self.programs[old]
             new.extra = old.extra
             self.start([new])
             self.cluster.joined(new, PATIENCE_S)

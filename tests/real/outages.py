@@ -9,7 +9,6 @@ import itertools
 import json
 import os
 import pathlib
-import re
 import shutil
 import signal
 import struct
@@ -355,15 +354,13 @@ def the_log_honours_its_level_and_format(env):
 
 
 @long_scenario
-def the_advice_after_a_lost_disk_works(env):
+def the_removal_of_a_replaced_node_does_not_advise_deleting_its_successor(env):
     c = env.cluster(log_mib=8).up()
     n = c.nodes[2]
     until(20, "the cluster map is written", lambda: n.status()["cluster"]["epoch"])
     expect(n.do("SET", "a", "kept") == b"OK")
     n.kill()
     shutil.rmtree(n.dir)
-    expect(n.start().ended() == 1)
-    n.start_args = re.search(r"start with (--seeds \S+ --bootstrap no)", n.log_text())[1].split()
     n.start()
     until(60, "the node joins with a new id", lambda: n.status()["cluster"]["self"] == 4 and n.do("GET", "a") == b"kept")
     expect("id is outside the valid range" not in n.log_text(), n.log_text())
@@ -379,7 +376,6 @@ def a_node_that_cannot_join_names_the_cause(env):
     n.kill(), other.kill()
     until(20, "group 0 has no leader", lambda: survivor.status()["cluster"]["state"] == "failing")
     shutil.rmtree(n.dir)
-    n.start_args = ["--join", survivor.peer]
     n.start()
     until(40, "the log names group 0", lambda: "no node can join while group 0" in n.log_text())
     status = run([env.synod, "status", "--at", f"{n.host}:{n.port}"])
@@ -390,7 +386,6 @@ def a_node_that_cannot_join_names_the_cause(env):
 def a_node_logs_that_it_bootstraps_its_own_cluster(env):
     c = env.cluster(nodes=1, log_mib=8)
     n = c.nodes[0]
-    n.start_args = []
     n.start()
     c.wait_ready()
     terminate(n)

@@ -12,7 +12,7 @@ import time
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from bank import Bank, resolution_seconds, recovery_seconds
-from harness import Err, Load, expect, main, options_parse, scenario, until
+from harness import Err, Load, expect, join_args, main, options_parse, scenario, until
 from network import Network, move_into_a_namespace
 
 
@@ -71,7 +71,7 @@ def a_node_that_joins_into_a_partition_joins_the_majority(env):
         expect(n.status()["cluster"]["state"] == "joining", n.status()["cluster"])
         net.cut(apart((1,), (4,)))
         n.kill()
-        n.start_args = ["--join", b.peer]
+        n.start_args = join_args(b.peer)
         n.start()
         c.joined(n)
         c.wait_ready([b, d, n])

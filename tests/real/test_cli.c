@@ -57,16 +57,15 @@ TEST(a_server_gets_its_defaults_from_the_listening_address)
     assert_string_equal(o.http, "[::1]:9000");
 }
 
-TEST(a_bootstrapping_node_finds_itself_in_the_initial_cluster)
+TEST(a_bootstrapping_node_finds_itself_among_the_seeds)
 {
     struct server_options o;
     __attribute__((cleanup(options_text_free))) struct options_text text = {0};
-    assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--listen", "localhost:7002",
-                                  "--initial-cluster",
+    assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--listen", "localhost:7002", "--seeds",
                                   "127.0.0.1:17001,localhost:17002,127.0.0.1:17003"),
                      EXIT_DONE);
-    assert_int_equal(o.initial_count, 3);
-    assert_int_equal(o.initial_self, 1);
+    assert_int_equal(o.seed_count, 3);
+    assert_int_equal(o.own_seed, 1);
     /* peers resolve the name each time they connect */
     assert_string_equal(o.peer, "localhost:17002");
     assert_string_equal(o.bind_peer, "127.0.0.1:17002");
@@ -77,17 +76,16 @@ TEST(a_node_announces_an_address_that_peers_can_reach)
 {
     struct server_options o;
     __attribute__((cleanup(options_text_free))) struct options_text text = {0};
-    assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--listen", "0.0.0.0:7002",
-                                  "--initial-cluster",
+    assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--listen", "0.0.0.0:7002", "--seeds",
                                   "192.0.2.7:17002,127.0.0.1:17002,127.0.0.1:17003"),
                      EXIT_DONE);
-    assert_int_equal(o.initial_self, 1); /* 192.0.2.7 is not an address of this machine */
+    assert_int_equal(o.own_seed, 1); /* 192.0.2.7 is not an address of this machine */
     assert_string_equal(o.bind_listen, "0.0.0.0:7002");
     assert_string_equal(o.bind_peer, "0.0.0.0:17002");
     assert_string_equal(o.listen, "127.0.0.1:7002");
     assert_string_equal(o.peer, "127.0.0.1:17002");
     assert_int_equal(
-        SERVER_PARSE(&o, "--data", "d", "--listen", "0.0.0.0:7002", "--join", "127.0.0.1:17001"),
+        SERVER_PARSE(&o, "--data", "d", "--listen", "0.0.0.0:7002", "--seeds", "127.0.0.1:17001"),
         EXIT_DONE);
     assert_string_equal(o.peer, "127.0.0.1:17002");
     assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--listen", "127.0.0.1:7002", "--announce",
@@ -113,15 +111,8 @@ TEST(usage_errors_and_failures_have_different_exit_statuses)
     assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--listen", "nowhere"), EXIT_USAGE);
     assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--listen", "h:60000"),
                      EXIT_USAGE); /* peer port > 65535 */
-    assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--initial-cluster", "h:1,h:2"),
-                     EXIT_USAGE); /* this node is not in the list */
-    assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--initial-cluster", "h:1,,h:2"), EXIT_USAGE);
-    assert_int_equal(
-        SERVER_PARSE(&o, "--data", "d", "--peer", "h:1", "--initial-cluster", "h:1,h:1"),
-        EXIT_USAGE);
-    assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--peer", "h:1", "--initial-cluster", "h:1",
-                                  "--join", "h:2"),
-                     EXIT_USAGE);
+    assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--seeds", "h:1,,h:2"), EXIT_USAGE);
+    assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--seeds", "h:1,h:1"), EXIT_USAGE);
     assert_int_equal(SERVER_PARSE(&o, "--data", "d", "stray"), EXIT_USAGE);
     assert_int_equal(SERVER_PARSE(&o, "--data", "d", "--config", "/nonexistent"), EXIT_FAILED);
 }
@@ -147,20 +138,20 @@ TEST(cluster_options_work_on_the_command_line_and_in_the_config_file)
 {
     char path[] = "/tmp/synod-test-XXXXXX";
     int fd = mkstemp(path);
-    dprintf(fd, "initial-cluster 127.0.0.1:16379\nhold-cluster-version\nno-client-handoff yes\n"
+    dprintf(fd, "seeds 127.0.0.1:16379\nhold-cluster-version\nno-client-handoff yes\n"
                 "restored-from-backup\ndead-node-timeout 2m\nwal-segment-size 16mb\n");
     close(fd);
 
     struct server_options o[2];
     __attribute__((cleanup(options_text_free))) struct options_text text = {0};
-    assert_int_equal(SERVER_PARSE(&o[0], "--data", "d", "--initial-cluster", "127.0.0.1:16379",
+    assert_int_equal(SERVER_PARSE(&o[0], "--data", "d", "--seeds", "127.0.0.1:16379",
                                   "--hold-cluster-version", "--no-client-handoff",
                                   "--restored-from-backup", "--dead-node-timeout", "120s",
                                   "--wal-segment-size", "16"),
                      EXIT_DONE);
     assert_int_equal(SERVER_PARSE(&o[1], "--data", "d", "--config", path), EXIT_DONE);
     for (int k = 0; k < 2; k++) {
-        assert_int_equal(o[k].initial_count, 1);
+        assert_int_equal(o[k].seed_count, 1);
         assert_true(o[k].hold_cluster_version && o[k].no_client_handoff &&
                     o[k].restored_from_backup);
         assert_int_equal(o[k].dead_node_timeout_s, 120);

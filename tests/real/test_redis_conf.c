@@ -225,10 +225,10 @@ TEST(redis_directives_never_open_the_peer_port_without_a_secret)
     const char *open = "bind 0.0.0.0\nprotected-mode no\nrequirepass x";
     assert_false(accepted(open, "redis.conf")->protected_mode);
     assert_false(accepted(open, "redis.conf")->peer_port_unprotected);
-    assert_false(accepted(open, "redis.conf --join 192.0.2.1:1")->peer_port_unprotected);
+    assert_false(accepted(open, "redis.conf --seeds 192.0.2.1:1")->peer_port_unprotected);
     assert_false(accepted("", "--dir d --bind * --protected-mode no")->peer_port_unprotected);
-    assert_true(
-        accepted(open, "redis.conf --join 192.0.2.1:1 --protected-mode no")->peer_port_unprotected);
+    assert_true(accepted(open, "redis.conf --seeds 192.0.2.1:1 --protected-mode no")
+                    ->peer_port_unprotected);
     assert_true(
         accepted("", "--data d --listen 0.0.0.0:1 --protected-mode no")->peer_port_unprotected);
 }

@@ -288,11 +288,8 @@ def new_nodes_join_a_cluster_of_the_previous_version_with_a_secret(env):
     old = c.up().any()
     write(old, "old")
     c.synod = env.synod
-    for option in ("--join", "--seeds"):
-        n = c.newcomer()
-        n.start_args = [option, old.peer]
-        read(c.joined(n.start()), "old")
-        expect(("--join is deprecated; replace it with --seeds" in n.log_text()) == (option == "--join"), n.log_text())
+    for _ in range(2):
+        read(c.joined(c.newcomer(old).start()), "old")
 
 
 def replace_program(program, *nodes):

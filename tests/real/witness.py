@@ -93,7 +93,6 @@ def the_witness_preserves_the_writes_of_a_lost_disk(env):
     c.wait_ready([second, w])
     load.check(second, at_least=2000)
 
-    first.start_args = ["--join", second.peer]
     c.joined(first.start(), seconds=60)
     c.settled({first.id: (8, 8), 2: (8, 8), 3: (8, 8)})
     load.check(first, at_least=2000)

@@ -164,7 +164,7 @@ bool sim_expects_health(const struct sim *s, uint32_t host, uint64_t time)
     uint64_t started_ms = 2000 + 2 * (s->knobs.timing.lease_ms + s->knobs.timing.election_ms);
     if (s->regions) started_ms += 10 * s->regions->rtt_max_ns / MILLISECOND;
     return s->fault_free && !sim_has(s, SIM_WITH_UPGRADE) && host < s->initial_nodes &&
-           time >= started_ms * MILLISECOND;
+           s->formed_at && time >= s->formed_at + started_ms * MILLISECOND;
 }
 
 void sim_shorten_token_replies(struct sim *s)

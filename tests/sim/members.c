@@ -1,7 +1,7 @@
 /* Starts, kills and wipes the nodes on simulated hosts, and periodically checks invariants by
  * inspecting their state. */
 #include "base/array.h"
-#include "node/core/core.h"
+#include "node/cluster/cluster.h"
 #include "node/core/evaluation.h"
 #include "node/replica/receipts.h"
 #include "ring/ring.h"
@@ -32,7 +32,10 @@ void member_fatal(void *ctx, const char *why)
 
 static void on_log_line(void *ctx, enum log_level level, const char *line)
 {
-    const struct member *m = ctx;
+    struct member *m = ctx;
+    char removal[48];
+    snprintf(removal, sizeof removal, "node %u was removed from the cluster;", m->id);
+    m->knows_of_removal |= strstr(line, removal) || strstr(line, "this node was removed");
     members_observe_layout_line(m->s, line);
     if (level != LOG_LEVEL_ERROR) return;
     feeds_on_log_line(m->s->feeds, line);
@@ -109,29 +112,13 @@ void member_kill(struct member *m, enum world_death how)
     member_reap(m, how);
 }
 
-/* Picks the address through which a new node joins. During the fault phase any other node in use
- * will do. Before and after it, the target must be a healthy, reachable member, or new nodes could
- * wait for each other in a cycle. */
-static void choose_join_address(struct member *m)
-{
-    struct sim *s = m->s;
-    uint32_t from = (uint32_t)prng_below(&s->random, s->nodes);
-    for (uint32_t i = 0; i < s->nodes; i++) {
-        const struct member *to = &s->member[(from + i) % s->nodes];
-        bool helps = to->state == MEMBER_UP && to->id && !to->isolated && !to->damaged;
-        bool may = to != m && (s->faults_ended || s->growing ? helps : to->state != MEMBER_IDLE);
-        if (may || (to != m && !m->join[0])) snprintf(m->join, sizeof m->join, "%s", to->peer);
-        if (may) return;
-    }
-}
-
 bool member_start(struct member *m)
 {
     struct sim *s = m->s;
     char error[200] = "";
     ASSERT(m->state == MEMBER_DOWN);
     m->start_count++;
-    m->stopping = m->killed_in_write = false;
+    m->stopping = m->killed_in_write = m->knows_of_removal = false;
     for (uint32_t g = 0; g < SIM_GROUPS_MAX; g++) {
         m->observed[g].replica = m->observed[g].seen_replica = 0;
         m->observed[g].row_epoch = 0;
@@ -140,10 +127,9 @@ bool member_start(struct member *m)
     if (sim_has(s, SIM_WITH_ERASURE)) engine_mem_keep_garbage(m->disk);
     faulty_engine_open(m);
     m->config.trace = world_trace(s->w, m->host);
-    if (m->config.join && !m->id) choose_join_address(m);
     /* A new node may first have a wrong option. The cluster must refuse it (on_replica). */
-    m->has_wrong_option = m->config.join && m->start_count == 1 && !s->fault_free &&
-                          !s->faults_ended && !sim_has(s, SIM_WITH_UPGRADE) &&
+    m->has_wrong_option = m->joins && m->start_count == 1 && !s->fault_free && !s->faults_ended &&
+                          !sim_has(s, SIM_WITH_UPGRADE) &&
                           hash_mix(s->options.seed + m->host) % 4 == 0;
     world_boot(s->w, m->host);
     world_enter(s->w, m->host);
@@ -178,15 +164,26 @@ static bool exit_message_has(const struct member *m, const char *text)
     return strstr(m->exit_message, text) != NULL;
 }
 
-/* Returns true if the node exited because it was removed from the cluster or its join was
- * rejected. */
+static bool may_be_removed(const struct member *m)
+{
+    return m->may_be_removed || (m->id && m->s->id[m->id].removal_requested);
+}
+
+/* Returns true if the node exited to become an initial node, because it was removed from the
+ * cluster, or because its join was rejected. */
 static bool exit_is_expected(struct member *m)
 {
     struct sim *s = m->s;
+    if (exit_message_has(m, "restarts as node")) return true;
+    if (exit_message_has(m, "set aside, because it was removed")) {
+        SIM_COUNT(s, removed_rejoins);
+        return may_be_removed(m) ||
+               !m->id; /* the operator may remove an id that is still in transit */
+    }
     /* A node can be removed with its machine before it has learned its id. */
     bool is_removed = m->id ? exit_message_has(m, "was removed from the cluster")
                             : exit_message_has(m, "was removed from this cluster");
-    if (is_removed && (m->may_be_removed || (m->id && s->id[m->id].removal_requested))) {
+    if (is_removed && may_be_removed(m)) {
         SIM_COUNT(s, removed);
         m->state = MEMBER_IDLE;
         return true;
@@ -194,7 +191,7 @@ static bool exit_is_expected(struct member *m)
     /* The volume has returned before the peers missed the process that ran without it. */
     if (exit_message_has(m, "was replaced by")) return m->may_be_removed;
     if (exit_message_has(m, "correct --")) return m->has_wrong_option;
-    if (!m->id && m->config.join && exit_message_has(m, "does not let this node join")) {
+    if (!m->id && m->joins && exit_message_has(m, "does not let this node join")) {
         SIM_COUNT(s, joins_rejected);
         return true;
     }
@@ -231,14 +228,38 @@ void member_format(struct member *m)
     m->store_corrupt = m->rejected = m->config.restored_from_backup = false;
 }
 
+/* Returns true if another initial seed has a disk that belongs to the cluster. */
+static bool another_seed_remembers(const struct member *m)
+{
+    const struct sim *s = m->s;
+    for (const struct member *o = s->member; o < s->member + s->initial_nodes; o++)
+        if (o != m && o->id && !o->damaged) return true;
+    return false;
+}
+
+/* Only a host file or --bootstrap no prevents a second cluster once all initial seeds are empty.
+ * The others have no host file, because it would hide the faults of the other rules. */
+static void configure_to_join(struct member *m)
+{
+    struct sim *s = m->s;
+    struct node_seeds *seeds = &m->config.seeds;
+    const struct ring_lane *lane = &m->config.lanes.self;
+    m->joins = true;
+    seeds->list = s->seeds;
+    if (lane->index) {
+        *seeds = (struct node_seeds){s->member[lane->host - 1].peer, .never_bootstrap = true};
+    } else if (m->host < s->initial_nodes && !another_seed_remembers(m)) {
+        seeds->former_cluster = s->cluster;
+        seeds->host_file = "the host file";
+    }
+}
+
 void member_wipe(struct member *m)
 {
     member_format(m);
+    configure_to_join(m);
     m->id = 0;
     m->damaged = m->behind = false;
-    m->config.initial_cluster = NULL;
-    m->config.groups = m->config.replicas = 0;
-    m->config.join = m->join;
     m->state = MEMBER_DOWN;
     world_log(m->s->w, m->host,
               "disk replaced by an empty one; the node will join as a new member");
@@ -308,7 +329,6 @@ void member_roll_back_disk(struct member *m)
 struct volume {
     struct world_copy *files;
     struct engine_mem_disk *engine;
-    struct node_config config;
     uint32_t disk_number;
     uint16_t id;
     bool behind;
@@ -318,12 +338,8 @@ struct volume {
 void member_unmount(struct member *m)
 {
     struct volume *v = m->volume = mem_alloc(sizeof *v);
-    *v = (struct volume){world_copy_disk(m->s->w, m->host),
-                         engine_mem_disk_copy(m->disk),
-                         m->config,
-                         m->disk_number,
-                         m->id,
-                         m->behind};
+    *v = (struct volume){world_copy_disk(m->s->w, m->host), engine_mem_disk_copy(m->disk),
+                         m->disk_number, m->id, m->behind};
     memcpy(v->observed, m->observed, sizeof v->observed);
     m->id = 0;
     member_wipe(m);
@@ -336,10 +352,6 @@ void member_remount(struct member *m)
     world_restore_disk(m->s->w, m->host, v->files);
     engine_mem_disk_free(m->disk);
     m->disk = engine_mem_disk_copy(v->engine);
-    m->config.initial_cluster = v->config.initial_cluster;
-    m->config.join = v->config.join;
-    m->config.groups = v->config.groups;
-    m->config.replicas = v->config.replicas;
     m->disk_number = v->disk_number;
     m->id = v->id;
     m->behind = v->behind;
@@ -368,19 +380,21 @@ void members_init(struct sim *s)
 {
     size_t at = 0;
     for (uint32_t g = 0; g < s->groups; g++) s->group_id[g] = g;
-    for (uint32_t i = 0; i < s->initial_nodes; i++)
-        at += (size_t)snprintf(s->initial_cluster + at, sizeof s->initial_cluster - at,
-                               "%s10.0.0.%u:17000", i ? "," : "", i + 1);
+    /* The spares are seeds too, because the cluster may outlive all its initial nodes. */
+    for (uint32_t i = 0; i < s->first_lane && i < NODE_SEEDS_MAX; i++)
+        at += (size_t)snprintf(s->seeds + at, sizeof s->seeds - at, "%s10.0.0.%u:17000",
+                               i ? "," : "", i + 1);
     for (uint32_t i = 0; i < s->nodes; i++) {
         struct member *m = &s->member[i];
-        *m = (struct member){.s = s, .host = i, .config = s->knobs};
+        *m = (struct member){.s = s, .host = i, .config = s->knobs, .disk_number = ++s->disks_made};
         m->disk = engine_mem_disk_new();
         member_encryption_init(m);
         snprintf(m->listen, sizeof m->listen, "10.0.0.%u:7000", i + 1);
         snprintf(m->peer, sizeof m->peer, "10.0.0.%u:17000", i + 1);
         m->config.listen = m->listen;
         m->config.peer = m->peer;
-        m->config.initial_cluster = s->initial_nodes > 1 ? s->initial_cluster : NULL;
+        m->config.seeds.list = s->initial_nodes > 1 ? s->seeds : NULL;
+        m->config.seeds.initial_size = s->initial_nodes;
         m->config.groups = s->initial_groups;
         m->config.backend_name = "sim";
         m->config.callbacks.fatal = member_fatal;
@@ -654,11 +668,43 @@ static void skip_ids(struct sim *s)
 static void check_id_is_unique(struct sim *s, const struct member *m)
 {
     struct id_observation *id = &s->id[m->id];
-    if (m->id <= s->initial_nodes && !m->config.join) return;
+    if (!s->cluster) return; /* the first seed may still lose its disk, and start anew */
     if (m->id && id->disk && id->disk != m->disk_number)
         sim_fail(s, SIM_AGREEMENT, "node %u got the id %u, which another disk had before",
                  m->host + 1, m->id);
+    if (!id->disk)
+        id->lost = false; /* a disk that was lost while the cluster formed never had it */
     id->disk = m->disk_number;
+}
+
+/* A cluster may be forgotten only if its first seed loses its disk before a map is chosen. */
+static void check_one_cluster(struct sim *s)
+{
+    uint64_t cluster = s->cluster;
+    bool has_formed = true;
+    for (const struct member *m = s->member; m < s->member + s->nodes; m++) {
+        has_formed &= m->id || m->host >= s->initial_nodes;
+        if (m->state != MEMBER_UP || !m->id) continue;
+        if (cluster && cluster != m->node->identity.cluster)
+            sim_fail(s, SIM_AGREEMENT, "node %u belongs to a second cluster", m->host + 1);
+        cluster = m->node->identity.cluster;
+        if (m->node->ring.epoch) s->cluster = cluster;
+    }
+    if (has_formed && !s->formed_at) s->formed_at = world_now(s->w);
+}
+
+/* A removed node keeps running, until the operator stops it for good or restarts it. */
+static void stop_if_removed(struct sim *s, struct member *m)
+{
+    if (m->state != MEMBER_UP || !m->knows_of_removal || prng_below(&s->random, 16)) return;
+    if (!may_be_removed(m))
+        sim_fail(s, SIM_UNEXPECTED_EXIT, "node %u was removed without a reason", m->host + 1);
+    SIM_COUNT(s, removed);
+    member_kill(m, WORLD_EXIT);
+    if (!s->faults_ended && prng_below(&s->random, 4) == 0)
+        nemesis_restart(s->nemesis, m, 0);
+    else
+        m->state = MEMBER_IDLE;
 }
 
 /* Without faults, neither slow heartbeats nor a change of their rate may cause a suspicion. */
@@ -691,8 +737,9 @@ void members_check_invariants(struct sim *s)
     if (s->nemesis) copies_check(s->nemesis);
     for (uint32_t i = 0; i < s->nodes && !s->stop; i++) {
         struct member *m = &s->member[i];
+        stop_if_removed(s, m);
         if (m->state != MEMBER_UP) continue;
-        if (!m->id && m->config.join && node_id(m->node)) SIM_COUNT(s, joined);
+        if (!m->id && m->joins && node_id(m->node)) SIM_COUNT(s, joined);
         if (node_wants_restart(m->node)) nemesis_graceful_restart(s->nemesis, m);
         m->id = node_id(m->node);
         if (m->id) s->id[m->id].machine = (uint16_t)m->config.lanes.self.host;
@@ -714,6 +761,7 @@ void members_check_invariants(struct sim *s)
         world_leave(s->w, i);
         if (missing) sim_fail(s, SIM_MODEL, "node %u lacks the finding %s", i + 1, missing);
     }
+    if (!s->stop) check_one_cluster(s);
 }
 
 void members_check_digests(struct sim *s)

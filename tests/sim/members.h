@@ -100,9 +100,11 @@ struct member {
     struct faulty_engine engine;
     struct member_encryption encryption;
     struct node_config config;
-    char listen[32], peer[32], join[32];
+    char listen[32], peer[32];
     uint32_t start_count;
-    uint32_t disk_number;  /* unique for each empty disk that replaced another */
+    uint32_t disk_number;  /* unique for each disk */
+    bool joins;            /* its disk is not the one of an initial node */
+    bool knows_of_removal; /* the running node has logged its own removal */
     bool has_participated; /* the node has participated in consensus, now or before a restart */
     /* True if this node stays partitioned from all other hosts during the final phase of the
      * simulation, which checks that the rest of the cluster makes progress. */
@@ -241,7 +243,9 @@ struct sim {
     struct id_observation id[NODE_ID_MAX + 1]; /* by node id */
     bool skips_ids; /* joining nodes get the positions of removed nodes as soon as possible */
     uint32_t disks_made;
-    char initial_cluster[NODE_INITIAL_NODES_MAX * 32];
+    char seeds[NODE_SEEDS_MAX * 32];
+    uint64_t cluster;   /* the id of the cluster that has chosen a map; 0: none yet */
+    uint64_t formed_at; /* when all initial nodes first had an id; 0: not yet */
     /* With SIM_WITH_PROFILES, some nodes have other sizes, but none has smaller WAL segments. */
     struct node_config knobs;
     struct buf settings; /* every node's startup settings (sim_add_setting) */
@@ -351,8 +355,8 @@ void features_start(struct sim *s, uint64_t fault_phase_ns);
 /* Prepares a node configuration and empty storage for every simulated host. Starts no node. */
 void members_init(struct sim *s);
 void members_deinit(struct sim *s);
-/* Replaces the disk of a stopped simulated node with an empty one, and configures the node to join
- * the cluster as a new node. */
+/* Replaces the disk of a stopped simulated node with an empty one, so that it joins as a new node.
+ */
 void member_wipe(struct member *m);
 /* Saves a copy of a simulated node's disk. member_roll_back_disk later restores that copy while the
  * node is stopped, so that the node loses every election vote and write that it has made since. */
@@ -367,7 +371,7 @@ bool member_may_roll_back(struct member *m);
 void member_unmount(struct member *m);
 void member_remount(struct member *m);
 void member_discard_volume(struct member *m);
-/* Erases the disk of a stopped simulated node but leaves the node's configuration unchanged. */
+/* Erases the disk of a stopped simulated node that will not start with the empty disk. */
 void member_format(struct member *m);
 /* Starts the node. Returns false if startup fails; `exit_message` then holds the reason. */
 bool member_start(struct member *m);

@@ -294,6 +294,13 @@ static uint64_t fault_phase_ms(const struct sim *s)
     return (uint64_t)(ms > TICKS_DEFAULT / 4 ? ms : TICKS_DEFAULT / 4);
 }
 
+/* Most runs form their cluster early, because the workloads need the time. */
+static void draw_seeds_wait(struct sim *s)
+{
+    bool is_long = fault_phase_ms(s) >= TICKS_DEFAULT / 2 && !s->fault_free;
+    s->knobs.seeds.wait_ms = (uint32_t)PICK(s, 1, 100, 100, 100, 400, is_long ? 0 : 1);
+}
+
 static void on_line(void *ctx, uint32_t host, const char *text)
 {
     struct sim *s = ctx;
@@ -789,6 +796,12 @@ static void workloads_free(struct sim *s)
 
 static void schedule_starts(struct sim *s)
 {
+    /* A host without power is silent, so that each round of probes waits for its timeout. */
+    for (uint32_t i = s->initial_nodes; i < s->nodes && s->knobs.seeds.wait_ms; i++) {
+        world_boot(s->w, i);
+        world_die(s->w, i);
+        world_reap(s->w, i, WORLD_EXIT);
+    }
     for (uint32_t i = 0; i < s->initial_nodes; i++)
         world_after(s->w, draw(s, 0, 100 * MILLISECOND), start_one, &s->member[i]);
     /* The witness joins early, so that it is a member by the time faults occur. */
@@ -838,6 +851,7 @@ struct sim *sim_new(const struct sim_options *options, struct sim_result *result
     prng_init(&s->random, hash_mix(options->seed ^ 0x73796e6f64));
     features_draw(s);
     draw_knobs(s);
+    draw_seeds_wait(s);
     s->w = world_make(s);
     members_init(s);
     agreement_init(&s->agreement, s->groups, s->knobs.age.counters);

@@ -177,7 +177,7 @@ struct sim_options {
     X(leaders_above_63) X(leaders_above_191)                                                       \
     /* counters of membership changes and administrative commands */                               \
     X(elastic) X(witnesses) X(witness_votes) X(witness_last_copies) X(witness_reseeds)             \
-    X(deploy_checks) X(joins) X(joined)                                                            \
+    X(deploy_checks) X(joins) X(joined) X(forming_faults) X(forming_wipes) X(removed_rejoins)      \
     X(joins_rejected) X(wipes) X(lost_nodes_replaced) X(long_outage) X(removed)                    \
     X(replicas_created) X(replicas_dropped) X(snapshots_sent) X(snapshots_installed)               \
     X(snapshots_resumed) X(configs) X(learners) X(replicas_removed) X(splits) X(split_replicas)    \

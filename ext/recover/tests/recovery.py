@@ -24,7 +24,7 @@ EPOLL = ("epoll",)
 def seeded(env, backup=True, **layout):
     """Returns a running cluster whose nodes were started with --seeds."""
     c = env.cluster(log_mib=8, **layout)
-    c.bootstrap_args[0] = "--seeds"
+    c.bootstrap_args += ["--seeds", c.nodes[0].peer] * (len(c.nodes) == 1)
     c.target = ["--backup-target", f"{env.dir}/backup"] if backup else []
     for n in c.nodes:
         n.extra = [*c.target, "--backup-point-interval-ms", "200", *(SMALL if c.cores == 1 else [])]

@@ -25,7 +25,6 @@ def value(i):
 def loaded(env, nodes=3, backup=False, indexed=False):
     """Returns a stopped cluster whose keys are all in the engine's files."""
     c = env.cluster(nodes=nodes, groups=1, log_mib=8)
-    c.bootstrap_args[0] = "--seeds"
     for n in c.nodes if backup else []:
         n.extra = ["--backup-target", f"{env.dir}/backup", "--backup-point-interval-ms", "200"]
     c.up(seconds=60)

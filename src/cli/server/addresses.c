@@ -69,8 +69,8 @@ static bool is_numeric(const char *address)
 
 static bool all_numeric(const struct server_options *o)
 {
-    for (unsigned i = 0; i < o->initial_count; i++)
-        if (!is_numeric(o->initial_cluster[i])) return false;
+    for (unsigned i = 0; i < o->seed_count; i++)
+        if (!is_numeric(o->seeds[i])) return false;
     return true;
 }
 
@@ -134,7 +134,7 @@ static void await_own_name(const struct server_options *o, const char *address)
     sigprocmask(SIG_SETMASK, &before, NULL);
 }
 
-/* Returns true if `address`, an entry of --initial-cluster, reaches the socket bound to `bound`. */
+/* Returns true if `address`, an entry of --seeds, reaches the socket bound to `bound`. */
 static bool is_own_address(const char *address, const char *bound)
 {
     struct sockaddr_storage a;
@@ -177,12 +177,12 @@ static void put_host(char *address, const char *host)
 static void own_host(const struct server_options *o, char *out, size_t size)
 {
     uint16_t port;
-    if (o->initial_self < o->initial_count)
-        (void)address_split(o->initial_cluster[o->initial_self], out, size, &port);
-    else if (o->has_seeds)
-        host_toward(o->initial_cluster[0], out, size);
+    if (o->own_seed < o->seed_count)
+        (void)address_split(o->seeds[o->own_seed], out, size, &port);
+    else if (o->seed_count)
+        host_toward(o->seeds[0], out, size);
     else /* 192.0.2.1 is reserved for documentation, so it selects the default route. */
-        host_toward(*o->join ? o->join : "192.0.2.1:9", out, size);
+        host_toward("192.0.2.1:9", out, size);
 }
 
 bool addresses_is_loopback(const char *address)
@@ -212,7 +212,7 @@ int addresses_resolve(struct server_options *o, const char *command, const char 
 {
     char host[256], *const advertised[] = {o->listen, o->peer, o->http};
     uint16_t port;
-    for (size_t i = 0; i < 3 && o->has_seeds && !o->only_checks; i++)
+    for (size_t i = 0; i < 3 && o->seed_count && !o->only_checks; i++)
         await_own_name(o, advertised[i]);
     int status = to_number(command, o->listen, o->bind_listen);
     if (status == EXIT_DONE) status = to_number(command, o->peer, o->bind_peer);
@@ -225,18 +225,18 @@ int addresses_resolve(struct server_options *o, const char *command, const char 
     } else if (!is_wildcard(o->bind_listen)) {
         strcpy(o->listen, o->bind_listen); /* Cluster clients expect numeric addresses. */
     }
-    for (o->initial_self = 0; o->initial_self < o->initial_count; o->initial_self++)
-        if (strcmp(o->initial_cluster[o->initial_self], o->peer) == 0 ||
-            (!*announce && is_own_address(o->initial_cluster[o->initial_self], o->bind_peer)))
+    for (o->own_seed = 0; o->own_seed < o->seed_count; o->own_seed++)
+        if (strcmp(o->seeds[o->own_seed], o->peer) == 0 ||
+            (!*announce && is_own_address(o->seeds[o->own_seed], o->bind_peer)))
             break;
     /* A guess would depend on which names happen to resolve at this start. */
-    if (o->has_seeds && is_wildcard(o->peer) && !all_numeric(o))
+    if (o->seed_count && is_wildcard(o->peer) && !all_numeric(o))
         return cli_usage(command, "--seeds lists host names and this node listens on all "
                                   "addresses; add --announce HOST:PORT with this node's name");
     if (!*announce) own_host(o, host, sizeof host);
     for (size_t i = 0; i < 3; i++)
         if (is_wildcard(advertised[i])) put_host(advertised[i], host);
-    if (o->initial_self < o->initial_count) strcpy(o->peer, o->initial_cluster[o->initial_self]);
+    if (o->own_seed < o->seed_count) strcpy(o->peer, o->seeds[o->own_seed]);
     /* The node can probe a name itself without delaying its start, unless the peer port is closed
      * for lack of a secret. */
     bool may_resolve = is_numeric(o->peer) || (!o->secret_file && o->backup_target);

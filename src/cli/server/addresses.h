@@ -10,10 +10,9 @@
  * configured address with the one to advertise.
  *
  * The advertised host is that of `announce`, if it is not empty. Otherwise a wildcard host (0.0.0.0
- * or [::]) becomes this machine's address as the other nodes see it. Also sets o->initial_self,
- * this node's index in the list of initial members. May block on DNS, and with --seeds waits until
- * the node's own host names resolve to this machine. Returns EXIT_DONE, or EXIT_USAGE after
- * printing an error. */
+ * or [::]) becomes this machine's address as the other nodes see it. Also sets o->own_seed. May
+ * block on DNS, and with --seeds waits until the node's own host names resolve to this machine.
+ * Returns EXIT_DONE, or EXIT_USAGE after printing an error. */
 int addresses_resolve(struct server_options *o, const char *command, const char *announce);
 
 /* Applies --bind, a list of hosts with spaces between them, to o->listen, whose port stays. The

@@ -32,33 +32,32 @@ static const char usage[] =
     "--maxclients or --timeout, is also an option, which counts until CONFIG SET overrides it.\n"
     "Every option is also an environment variable, such as SYNOD_LOG_LEVEL for --log-level.\n";
 
-/* Parses the list of --initial-cluster or --seeds into o->initial_cluster. A seed without a port
- * gets that of this node's peer address. */
+/* Parses the list of --seeds into o->seeds. A seed without a port gets that of this node's peer
+ * address. */
 static int peer_list_parse(struct server_options *o, const char *command, const char *list)
 {
-    const char *option = o->has_seeds ? "--seeds" : "--initial-cluster";
     for (const char *at = list;;) {
         size_t size = strcspn(at, ",");
-        if (o->initial_count == SERVER_INITIAL_NODES_MAX)
-            return cli_usage(command,
-                             "%s lists more than %d nodes; list fewer, and let the others join",
-                             option, SERVER_INITIAL_NODES_MAX);
-        char *to = o->initial_cluster[o->initial_count];
+        if (o->seed_count == SERVER_INITIAL_NODES_MAX)
+            return cli_usage(
+                command, "--seeds lists more than %d nodes; list fewer, and let the others join",
+                SERVER_INITIAL_NODES_MAX);
+        char *to = o->seeds[o->seed_count];
         char host[256];
         uint16_t port;
-        bool bare = o->has_seeds && size && (!memchr(at, ':', size) || at[size - 1] == ']');
+        bool bare = size && (!memchr(at, ':', size) || at[size - 1] == ']');
         if (snprintf(to, OPTION_ADDRESS_MAX, "%.*s%s", (int)size, at,
                      bare ? strrchr(o->peer, ':') : "") >= OPTION_ADDRESS_MAX)
-            return cli_usage(command, "%s contains an address that is too long", option);
+            return cli_usage(command, "--seeds contains an address that is too long");
         if (strpbrk(to, " \t\r\n") || !address_split(to, host, sizeof host, &port))
             return cli_usage(
                 command,
-                "invalid address '%s' in %s: expected HOST:PORT,HOST:PORT,... without blanks", to,
-                option);
-        for (unsigned i = 0; i < o->initial_count; i++)
-            if (strcmp(o->initial_cluster[i], to) == 0)
-                return cli_usage(command, "%s lists %s twice", option, to);
-        o->initial_count++;
+                "invalid address '%s' in --seeds: expected HOST:PORT,HOST:PORT,... without blanks",
+                to);
+        for (unsigned i = 0; i < o->seed_count; i++)
+            if (strcmp(o->seeds[i], to) == 0)
+                return cli_usage(command, "--seeds lists %s twice", to);
+        o->seed_count++;
         if (!at[size]) return EXIT_DONE;
         at += size + 1;
     }
@@ -79,8 +78,7 @@ static int address_default(const char *command, const char *listen, const char *
 }
 
 /* Derives the addresses, and checks the constraints between options. */
-static int server_options_finish(struct server_options *o, const char *command,
-                                 const char *initial_cluster, const char *seeds,
+static int server_options_finish(struct server_options *o, const char *command, const char *seeds,
                                  const char *announce, uint64_t replicas)
 {
     if (!o->data_dir)
@@ -91,16 +89,9 @@ static int server_options_finish(struct server_options *o, const char *command,
                          o->backup_s3_endpoint ? "endpoint"
                          : o->backup_s3_region ? "region"
                                                : "profile");
-    o->has_seeds = seeds != NULL;
-    if (seeds && (*o->join || initial_cluster))
-        return cli_usage(command, "--seeds replaces --join and --initial-cluster; remove them");
     if (!seeds && (o->initial_size || o->never_bootstrap))
         return cli_usage(command, "--initial-size and --bootstrap require --seeds");
-    if (*o->join && (initial_cluster || o->groups || replicas))
-        return cli_usage(
-            command, "--join cannot be combined with --initial-cluster, --groups or --replicas, "
-                     "because a joining node takes these settings from the cluster");
-    if (o->witness && !*o->join && !seeds)
+    if (o->witness && !seeds)
         return cli_usage(command,
                          "--witness requires --seeds, because the initial nodes must store data");
     if (o->witness && o->cores > 1)
@@ -111,34 +102,17 @@ static int server_options_finish(struct server_options *o, const char *command,
         return cli_usage(command, "%s", problem);
     int status = address_default(command, o->listen, "peer", 10000, o->peer);
     if (status == EXIT_DONE) status = address_default(command, o->listen, "http", 1000, o->http);
-    if (status == EXIT_DONE && (seeds || initial_cluster))
-        status = peer_list_parse(o, command, seeds ? seeds : initial_cluster);
+    if (status == EXIT_DONE && seeds) status = peer_list_parse(o, command, seeds);
     if (status == EXIT_DONE) status = addresses_resolve(o, command, announce);
     if (status != EXIT_DONE) return status;
 
-    if (strcmp(o->join, o->peer) == 0)
-        return cli_usage(command,
-                         "--join needs another node's peer address, but %s is this node's own",
-                         o->join);
     if (strcmp(o->listen, o->peer) == 0 ||
         (*o->bind_http && (strcmp(o->listen, o->http) == 0 || strcmp(o->peer, o->http) == 0)))
         return cli_usage(command, "--listen, --peer and --http need three different addresses");
-    if (initial_cluster && o->initial_self == o->initial_count)
-        return cli_usage(
-            command,
-            "this node's peer address %s is not in --initial-cluster %s; add it, or correct --peer",
-            o->peer, initial_cluster);
-
-    unsigned nodes = o->initial_count ? o->initial_count : 1;
-    if (o->initial_size > nodes)
+    if (o->initial_size > o->seed_count)
         return cli_usage(
             command, "--initial-size exceeds the %u addresses in --seeds; list every initial node",
-            nodes);
-    if (replicas && initial_cluster && replicas > nodes)
-        return cli_usage(
-            command,
-            "--replicas %u needs at least that many nodes in --initial-cluster, which lists %u",
-            (unsigned)replicas, nodes);
+            o->seed_count);
     o->replicas = (unsigned)replicas;
     return EXIT_DONE;
 }
@@ -368,6 +342,10 @@ static void add_tuning_options(struct buf *all, struct server_options *o, struct
         {"slow-timers", OPTION_NUMBER, &o->slow_timers, 1, 5, .value = "N", .rare = true,
          .help = "For tests only: multiply the lease, the election timeout and the heartbeat "
                  "interval by N. Reads may be stale unless all nodes have the same N. Default: 1."},
+        {"seeds-wait", OPTION_NUMBER, &o->seeds_wait_ms, 1, 60000, .value = "DURATION",
+         .unit = QUANTITY_MILLISECONDS, .rare = true,
+         .help = "For tests only: how long the first seed listens for the members of an existing "
+                 "cluster before it creates a new one. Default: 2s."},
         {"store-scale", OPTION_NUMBER, &o->store_scale, 1, 1024, .value = "N", .rare = true,
          .help = "For tests only: divide the sizes of memtables, files and merges by N, to emulate "
                  "N times as much data. Default: 1."},
@@ -407,7 +385,7 @@ static int io_threads_parse(struct server_options *o, const char *command, const
 
 struct shape {
     uint64_t groups, replicas, capacity, dead_node_timeout_s;
-    const char *initial_cluster, *seeds, *host_file;
+    const char *seeds, *host_file;
     int bootstrap, address_check;
     char announce[OPTION_ADDRESS_MAX];
 };
@@ -475,9 +453,6 @@ static void add_cluster_options(struct buf *all, struct server_options *o, struc
         {"bootstrap", OPTION_CHOICE, &s->bootstrap, .choices = no_yes_choices, .value = "yes|no",
          .help = "With --seeds: whether a new cluster may be created if no seed knows of one. Set "
                  "it to no after installation. Default: yes."},
-        /* A node of 0.13 must start with its old command line. */
-        {"initial-cluster", OPTION_TEXT, &s->initial_cluster, .value = "LIST", .retired = true},
-        {"join", OPTION_ADDRESS, o->join, .value = "HOST:PORT", .retired = true},
         {"witness", OPTION_FLAG, &o->witness,
          .help = "With --seeds: vote and store the replicated log, but store no data and "
                  "never lead."},
@@ -519,7 +494,7 @@ static bool wants_open_peer_port(const struct server_options *o, const struct re
                                  const struct shape *shape)
 {
     return !o->protected_mode && !redis->protected_mode_from_redis &&
-           (!redis->bind || *o->peer || *o->join || shape->initial_cluster || shape->seeds);
+           (!redis->bind || *o->peer || shape->seeds);
 }
 
 /* The service's default needs no line in synod.conf, which release 0.13 would reject. */
@@ -580,8 +555,7 @@ static int parse(struct server_options *o, struct options_text *text, int argc, 
     o->address_is_unchecked = !shape.address_check;
     o->protected_mode = protected_mode;
     o->peer_port_unprotected = wants_open_peer_port(o, &redis, &shape);
-    return server_options_finish(o, argv[0], shape.initial_cluster, shape.seeds, shape.announce,
-                                 shape.replicas);
+    return server_options_finish(o, argv[0], shape.seeds, shape.announce, shape.replicas);
 }
 
 int server_options_parse(struct server_options *o, struct options_text *text, int argc, char **argv)

@@ -16,7 +16,7 @@
 
 #include <limits.h>
 
-#define SERVER_INITIAL_NODES_MAX 32 /* The most addresses in --initial-cluster. */
+#define SERVER_INITIAL_NODES_MAX 32 /* The most addresses in --seeds. */
 
 enum server_io { SERVER_IO_AUTO, SERVER_IO_URING, SERVER_IO_EPOLL };
 enum server_read_mode { SERVER_READ_LEASE, SERVER_READ_QUORUM };
@@ -68,16 +68,15 @@ struct server_options {
     char bind_listen[OPTION_ADDRESS_MAX], bind_peer[OPTION_ADDRESS_MAX];
     const char *zone; /* The failure zone. */
 
-    /* The peer addresses of the nodes that bootstrap the cluster, including this one. The order
-     * must be the same on every node, because node ids follow from it. With no addresses and no
-     * `join`, an empty data directory becomes a single-node cluster. */
-    char initial_cluster[SERVER_INITIAL_NODES_MAX][OPTION_ADDRESS_MAX];
-    unsigned initial_count;
-    unsigned initial_self; /* The index of `peer` in initial_cluster, if that is not empty. */
-    char join[OPTION_ADDRESS_MAX]; /* Any member's peer address, or empty. */
-    /* True if initial_cluster holds the addresses of --seeds, which need not include this node. */
-    bool has_seeds, never_bootstrap;
-    uint64_t initial_size; /* 0 if not given. */
+    /* The peer addresses in --seeds, which need not include this node. The order must be the same
+     * on every node, because node ids follow from it. With no seeds, an empty data directory
+     * becomes a single-node cluster. */
+    char seeds[SERVER_INITIAL_NODES_MAX][OPTION_ADDRESS_MAX];
+    unsigned seed_count;
+    unsigned own_seed; /* The index of `peer` in `seeds`, or seed_count. */
+    bool never_bootstrap;
+    uint64_t seeds_wait_ms; /* For tests, or 0. */
+    uint64_t initial_size;  /* 0 if not given. */
 
     unsigned groups;      /* Used at bootstrap. 0 if not given. */
     const char *colocate; /* Changes to the default colocation rules. NULL if not given. */

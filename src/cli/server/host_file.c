@@ -62,7 +62,7 @@ int host_file_check(const struct server_options *o, uint64_t *cluster)
                         "the old volume or its replacement; if this host no longer has one, delete "
                         "%s",
                         o->data_dir, volume, o->host_file);
-    if (o->has_seeds || *o->join) return EXIT_DONE;
+    if (o->seed_count) return EXIT_DONE;
     return cli_fail("the data directory %s is empty, but this host belongs to cluster %016" PRIx64
                     "; put its data back, restore a backup, or set --seeds to copy the data from "
                     "other nodes; to start a new, empty cluster, delete %s",

@@ -93,7 +93,7 @@ void lanes_shared_ports(const struct server_options *o, uint16_t out[HOST_SHARED
     out[3] = (uint16_t)o->sentinel_port[1];
 }
 
-/* Lane 0 keeps the host's peer address, by which --join, --seeds and --initial-cluster know it. */
+/* Lane 0 keeps the host's peer address, by which --seeds knows it. */
 static int peer_shift(const struct server_lanes *l, unsigned index)
 {
     return index ? l->shift[index] : 0;
@@ -153,9 +153,7 @@ void lanes_configure(struct server_options *o, struct node_config *c)
     find_local_peers(l, c->bind.peer, &c->lanes);
     if (!l->self.index) return;
     c->address.host = shifted_copy(l->host_peer, o->peer, -peer_shift(l, l->self.index));
-    c->join = l->peer[0];
-    c->initial_cluster = NULL;
-    c->seeds = (struct node_seeds){0};
+    c->seeds = (struct node_seeds){.list = l->peer[0], .never_bootstrap = true};
     c->groups = 0;
     c->replicas = 0;
 }

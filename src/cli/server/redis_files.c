@@ -54,8 +54,8 @@ static int check_redis_data(const struct server_options *o, log_line_fn *log)
 {
     char path[PATH_MAX], identity[PATH_MAX], line[LINE_SIZE];
     if (!find_redis_data(o, path)) return EXIT_DONE;
-    bool only_joins = *o->join || o->never_bootstrap;
-    if (o->redis.replaces_redis && !only_joins && !exists(o->data_dir, "identity", identity))
+    if (o->redis.replaces_redis && !o->never_bootstrap &&
+        !exists(o->data_dir, "identity", identity))
         return cli_fail("%s holds Redis data, which synod does not load at startup, so this node "
                         "would serve an empty database; move Redis's files out of that "
                         "directory, start the node, and run `synod import` on that data",

@@ -93,8 +93,7 @@ struct server {
     char *backup_target;          /* As another cluster must name it. */
     char scratch_path[PATH_MAX];  /* The engine of a standby's reload. */
     struct source_store *sources; /* The backup targets that the node has used as a standby. */
-    char initial_cluster[SERVER_INITIAL_NODES_MAX *
-                         OPTION_ADDRESS_MAX]; /* The node borrows this string while it runs. */
+    char seeds[SERVER_INITIAL_NODES_MAX * OPTION_ADDRESS_MAX]; /* The node borrows this list. */
     struct bugs bugs;
     int statm_fd; /* Stays open, so that the memory budget holds without free descriptors too. */
     uint64_t huge_pages_below_bytes; /* 0 once huge pages are disabled */
@@ -478,20 +477,12 @@ static uint32_t job_slots(const struct server_options *o, uint64_t memory)
     return cpus <= 2 ? 1 : cpus > JOB_SLOTS_MAX ? JOB_SLOTS_MAX : (uint32_t)cpus - 1;
 }
 
-static void warn_of_retired_options(const struct server_options *o)
-{
-    if (o->has_seeds || o->lanes.self.index || (!*o->join && !o->initial_count)) return;
-    log_line(NULL, LOG_LEVEL_WARN,
-             *o->join ? "--join is deprecated; replace it with --seeds and --bootstrap no"
-                      : "--initial-cluster is deprecated; give the same list to --seeds instead");
-}
-
-static void initial_cluster_join(const struct server_options *o, char *out, size_t size)
+static void seeds_format(const struct server_options *o, char *out, size_t size)
 {
     size_t at = 0;
     out[0] = 0;
-    for (unsigned i = 0; i < o->initial_count && at < size; i++)
-        at += (size_t)snprintf(out + at, size - at, "%s%s", i ? "," : "", o->initial_cluster[i]);
+    for (unsigned i = 0; i < o->seed_count && at < size; i++)
+        at += (size_t)snprintf(out + at, size - at, "%s%s", i ? "," : "", o->seeds[i]);
 }
 
 /* Opens s->host and s->engine for a memory budget of `memory` bytes. */
@@ -615,7 +606,6 @@ static struct engine *open_scratch_engine(void *ctx, struct object_error *error)
 static struct node_config node_config_of(struct server *s, struct server_options *o,
                                          uint64_t memory)
 {
-    const char *peers = o->initial_count ? s->initial_cluster : NULL;
     return (struct node_config){
         .memtable_bytes = o->store_scale ? (size_t)(NODE_MEMTABLE_BYTES / o->store_scale) : 0,
         .listen = o->listen,
@@ -631,13 +621,12 @@ static struct node_config node_config_of(struct server *s, struct server_options
         .scripting_disabled = o->scripting_disabled,
         .http = o->http,
         .zone = o->zone,
-        .join = *o->join ? o->join : NULL,
         .witness = o->witness,
         .restored_from_backup = o->restored_from_backup,
         .capacity = o->capacity,
         .dead_node_timeout_ms = o->dead_node_timeout_s * 1000,
-        .initial_cluster = o->has_seeds ? NULL : peers,
-        .seeds.list = o->has_seeds ? peers : NULL,
+        .seeds.list = o->seed_count ? s->seeds : NULL,
+        .seeds.wait_ms = (uint32_t)o->seeds_wait_ms,
         .seeds.initial_size = (uint32_t)o->initial_size,
         .seeds.never_bootstrap = o->never_bootstrap,
         .seeds.former_cluster = s->former_cluster,
@@ -689,8 +678,7 @@ static bool server_open(struct server *s, struct server_options *o, char *error,
     if (!open_host_and_engine(s, o, memory, error, error_size) ||
         !io_threads_configure(s, o, memory, error, error_size))
         return false;
-    warn_of_retired_options(o);
-    initial_cluster_join(o, s->initial_cluster, sizeof s->initial_cluster);
+    seeds_format(o, s->seeds, sizeof s->seeds);
     struct node_config config = node_config_of(s, o, memory);
     if (!security_configure(&s->security, s->host, &config, error, error_size)) return false;
     if (o->lanes.count) lanes_configure(o, &config);

@@ -271,7 +271,7 @@ static int protect_peer_port(struct security *g, const struct server_options *o)
         return EXIT_DONE;
     }
     if (!io_is_loopback(o->bind_peer)) {
-        if ((o->initial_count > 1 || *o->join || o->has_seeds) && !io_is_loopback(o->peer))
+        if (o->seed_count && !io_is_loopback(o->peer))
             return cli_fail(
                 "refusing to open the peer port %s to other machines without authentication; set "
                 "--secret-file FILE with the same secret on all nodes (head -c 32 /dev/urandom | "

@@ -165,8 +165,7 @@ static int divide_memory(struct server_options *o, uint64_t memory)
 /* Lane 0 could otherwise create an empty cluster, and share its port with the lanes of the old. */
 static int check_lane_zero(const struct server_options *o)
 {
-    if (lanes_has_directory(o->data_dir, 0) || !lanes_exist(o->data_dir) || *o->join ||
-        o->has_seeds)
+    if (lanes_has_directory(o->data_dir, 0) || !lanes_exist(o->data_dir) || o->seed_count)
         return EXIT_DONE;
     return cli_fail(
         "%s has further lanes, but not the files of lane 0; restore them, or start with "

@@ -7,70 +7,8 @@
 #include "ring/zones.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 
 _Static_assert(INITIAL_NODES_MAX == NODE_INITIAL_NODES_MAX, "a layout has room for all nodes");
-
-static int address_compare(const void *a, const void *b)
-{
-    size_t x = strlen(a), y = strlen(b);
-    return x != y ? (x > y) - (x < y) : strcmp(a, b);
-}
-
-static bool check_distinct(const struct identity *id, char *error, size_t error_size)
-{
-    for (int i = 2; i <= id->node_count; i++)
-        for (int k = 1; k < i; k++) {
-            if (strcmp(id->address[k], id->address[i]) != 0) continue;
-            snprintf(error, error_size, "--initial-cluster lists %s twice; list each node once",
-                     id->address[i]);
-            return false;
-        }
-    return true;
-}
-
-/* Parses the --initial-cluster list and sorts it, so that every node assigns the same node ids.
- * Restored nodes keep the order, because it corresponds to `synod restore --nodes`. */
-static bool parse_initial_cluster(const char *list, struct identity *id, char *error,
-                                  size_t error_size)
-{
-    const char *at = list;
-    if (strlen(list) > IDENTITY_ADDRESSES_BYTES_MAX) {
-        snprintf(error, error_size,
-                 "the addresses of the initial nodes exceed %d bytes in total; use shorter host "
-                 "names, or start with fewer nodes and add the others later",
-                 IDENTITY_ADDRESSES_BYTES_MAX);
-        return false;
-    }
-    while (*at) {
-        size_t size = strcspn(at, ",");
-        if (size == 0 || size >= sizeof id->address[0] ||
-            id->node_count == NODE_INITIAL_NODES_MAX) {
-            snprintf(error, error_size,
-                     "--initial-cluster must be 1 to %d HOST:PORT addresses separated by commas, "
-                     "got '%s'",
-                     NODE_INITIAL_NODES_MAX, list);
-            return false;
-        }
-        memcpy(id->address[++id->node_count], at, size);
-        at += size;
-        if (*at == ',') at++;
-    }
-    if (!id->restored)
-        qsort(id->address[1], id->node_count, sizeof id->address[0], address_compare);
-    return id->node_count > 0 && check_distinct(id, error, error_size);
-}
-
-bool bootstrap_conflicts(const struct node *n, const struct wire_hello *h, char *text, size_t size)
-{
-    const struct identity *id = &n->identity;
-    if (id->bootstrapped || !h->groups || h->groups == id->groups) return false;
-    snprintf(text, size,
-             "connection rejected: node %u bootstraps with %u groups, but node %u with %u; empty "
-             "their data directories and start all initial nodes with the same --groups",
-             id->node, id->groups, h->node, h->groups);
-    return true;
-}
 
 /* Placement would move the restored data to suit the real zones and capacities. */
 static void warn_of_unplanned_options(struct node *n, const struct initial_layout *l)
@@ -145,34 +83,21 @@ static bool choose_shape(struct node *n, char *error, size_t error_size)
     return true;
 }
 
-/* `list` has the peer addresses of the initial nodes, or is NULL for this node alone. */
-static bool identity_create_bootstrap(struct node *n, const char *list, char *error,
-                                      size_t error_size)
+static bool identity_create_single(struct node *n, char *error, size_t error_size)
 {
     struct identity *id = &n->identity;
-    const struct node_config *c = &n->config;
-    if (c->witness) {
+    if (n->config.witness) {
         snprintf(
             error, error_size,
             "--witness requires --seeds, because the initial nodes of a cluster must hold data");
         return false;
     }
-    if (!parse_initial_cluster(list ? list : c->peer, id, error, error_size)) return false;
-    for (int i = 1; i <= id->node_count; i++)
-        if (strcmp(id->address[i], c->peer) == 0) id->node = (uint16_t)i;
-    if (!id->node) {
-        snprintf(error, error_size,
-                 "--initial-cluster does not contain this node's peer address %s; add it to the "
-                 "list or correct --peer",
-                 c->peer);
-        return false;
-    }
-    if (!choose_shape(n, error, error_size)) return false;
+    id->node = id->node_count = 1;
+    snprintf(id->address[1], sizeof id->address[1], "%s", n->config.peer);
+    id->disks[1] = id->disk;
     id->cluster = cluster_id_of_addresses(id);
-    id->disk = io_random(n->io) | 1;
-    id->disks[id->node] = id->disk;
-    id->bootstrapped = id->node_count == 1;
-    return colocation_bootstrap(n, error, error_size);
+    id->bootstrapped = true;
+    return choose_shape(n, error, error_size) && colocation_bootstrap(n, error, error_size);
 }
 
 /* The restart lets the normal startup code create the initial replicas. */
@@ -209,44 +134,29 @@ void bootstrap_finish(struct node *n)
     if (!identity_save_or_stop(n)) return;
     node_log(n, LOG_LEVEL_INFO, "bootstrapped a cluster of %u nodes; this is node %u",
              n->identity.node_count, n->identity.node);
-    node_start_participating(n);
+    node_start_participating(n, true);
 }
 
-/* A joining node starts with only a data directory id. The cluster supplies the rest (join.c). */
-static bool identity_create_joining(struct node *n, char *error, size_t error_size)
-{
-    const struct node_config *c = &n->config;
-    if (c->join && (c->initial_cluster || c->groups || c->replicas)) {
-        snprintf(error, error_size,
-                 "--join cannot be combined with --initial-cluster, --groups or --replicas, "
-                 "because the existing cluster defines them; remove those options");
-        return false;
-    }
-    n->identity.disk = io_random(n->io) | 1;
-    n->identity.witness = c->witness;
-    return true;
-}
-
+/* A node with seeds starts with only a data directory id. The rest follows from their answers. */
 static bool identity_create(struct node *n, char *error, size_t error_size)
 {
     const struct node_config *c = &n->config;
-    bool joins = c->join || c->seeds.list;
-    n->identity = (struct identity){.incarnation = c->age.counters};
+    n->identity = (struct identity){.incarnation = c->age.counters, .disk = io_random(n->io) | 1};
     if (!restored_find(n, &n->identity.restored, error, error_size)) return false;
-    if (restored_recovered_groups(n)) return identity_create_bootstrap(n, NULL, error, error_size);
-    if (joins) return identity_create_joining(n, error, error_size);
-    if (!identity_create_bootstrap(n, c->initial_cluster, error, error_size)) return false;
-    if (!c->initial_cluster)
-        node_log(n, LOG_LEVEL_INFO,
-                 "bootstrapping a new cluster of one node, because the data directory is %s and "
-                 "--seeds was not given",
-                 n->identity.restored ? "newly restored" : "empty");
+    if (restored_recovered_groups(n)) return identity_create_single(n, error, error_size);
+    n->identity.witness = c->witness;
+    if (c->seeds.list) return true;
+    if (!identity_create_single(n, error, error_size)) return false;
+    node_log(n, LOG_LEVEL_INFO,
+             "bootstrapping a new cluster of one node, because the data directory is %s and "
+             "--seeds was not given",
+             n->identity.restored ? "newly restored" : "empty");
     return true;
 }
 
 static bool identity_matches_config(struct node *n, char *error, size_t error_size)
 {
-    struct identity *id = &n->identity, given = {.restored = id->restored};
+    const struct identity *id = &n->identity;
     const struct node_config *c = &n->config;
     if (c->witness && !id->witness) {
         snprintf(error, error_size,
@@ -255,25 +165,13 @@ static bool identity_matches_config(struct node *n, char *error, size_t error_si
         return false;
     }
     if (restored_recovered_groups(n)) return true; /* the options describe the old cluster */
-    if (!id->node_count) { /* the node joined; its address is in the cluster map and may change */
-        if (!c->initial_cluster) return true;
-        /* A node that replaced an initial node may be started with that node's options. */
-        if (!parse_initial_cluster(c->initial_cluster, &given, error, error_size)) return false;
-        if (id->join[0] && (!id->cluster || cluster_id_of_addresses(&given) == id->cluster))
-            return true;
+    if (!id->node_count) return true;              /* the node joins, or has joined */
+    /* Earlier releases could assign a node id before the initial nodes knew each other's disks.
+     * Such a disk may replace a lost one, so it must not vote. */
+    if (!id->bootstrapped && !bootstrap_was_seeded(id)) {
         snprintf(error, error_size,
-                 "this data directory joined an existing cluster, so --initial-cluster does not "
-                 "apply; remove the option or use another directory");
-        return false;
-    }
-    if (c->initial_cluster && !parse_initial_cluster(c->initial_cluster, &given, error, error_size))
-        return false;
-    /* After bootstrap, addresses come from the cluster map and from the nodes themselves, and may
-     * differ from the initial list. */
-    if (c->initial_cluster && !id->bootstrapped && cluster_id_of_addresses(&given) != id->cluster) {
-        snprintf(error, error_size,
-                 "--initial-cluster differs from the list that this data directory was created "
-                 "with; remove the option or use another directory");
+                 "this data directory never took part in the cluster for which an earlier release "
+                 "created it; empty it, repeat any `synod restore`, and start with --seeds");
         return false;
     }
     if ((c->groups && c->groups != id->groups) || (c->replicas && c->replicas != id->replicas)) {
@@ -282,14 +180,6 @@ static bool identity_matches_config(struct node *n, char *error, size_t error_si
                  "created with --groups %u --replicas %u; remove both options, and change the "
                  "running cluster with `synod set groups N` or `synod set replicas N`",
                  id->groups, id->replicas);
-        return false;
-    }
-    if (id->node_count > 1 && !id->bootstrapped && !bootstrap_was_seeded(id) &&
-        strcmp(id->address[id->node], c->peer) != 0) {
-        snprintf(error, error_size,
-                 "this data directory belongs to node %u with peer address %s, not %s; start it "
-                 "with --peer %s",
-                 id->node, id->address[id->node], c->peer, id->address[id->node]);
         return false;
     }
     return true;
@@ -424,13 +314,13 @@ static void run_id_init(struct node *n)
                                15];
 }
 
-void node_start_participating(struct node *n)
+void node_start_participating(struct node *n, bool is_first_time)
 {
     ASSERT(!n->lifecycle.active && n->identity.bootstrapped);
-    /* A node in its first incarnation has granted no leases, so it need not wait for forgotten
+    /* A node that has never taken part has granted no leases, so it need not wait for forgotten
      * leases to expire. */
     uint64_t start = n->config.age.counters;
-    bool fresh = n->identity.incarnation == start + 1;
+    bool fresh = is_first_time || n->identity.incarnation == start + 1;
     lease_init(&n->leases, n->identity.node, n->identity.incarnation,
                n->config.timing.lease_ms * MS, n->config.timing.drift_ppm, io_now(n->io), fresh);
     for (int i = 0; start && i <= NODE_POSITIONS; i++)
@@ -443,9 +333,4 @@ void node_on_id_assigned(struct node *n)
 {
     run_id_init(n);
     peers_start(n);
-    if (n->config.join && n->identity.node_count == 1 && !node_has_peers(n))
-        node_log(n, LOG_LEVEL_WARN,
-                 "--join is ignored because this data directory already holds a cluster of one "
-                 "node; to join through %s, use an empty directory",
-                 n->config.join);
 }

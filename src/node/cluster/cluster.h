@@ -156,8 +156,9 @@ void load_report_free(struct node *n);
 
 /* ---- starting a node and forming a new cluster (bootstrap.c) ---- */
 /* Starts this node's leader leases and its Paxos replicas, so that it takes part in consensus.
- * Called once, when the node is a confirmed member of the cluster. */
-void node_start_participating(struct node *n);
+ * Called once, when the node is a confirmed member of the cluster. `is_first_time` means that no
+ * earlier process has done so with this data directory. */
+void node_start_participating(struct node *n, bool is_first_time);
 /* Called once this node knows its node id. Derives the run id (the Redis INFO field that identifies
  * this run of the process) and starts connecting to the other nodes. */
 void node_on_id_assigned(struct node *n);
@@ -166,9 +167,6 @@ void node_on_id_assigned(struct node *n);
  * identity if the data directory is empty, and then sets *fresh. Returns false with a message in
  * `error` on failure. */
 bool identity_open(struct node *n, bool *fresh, char *error, size_t error_size);
-/* Returns true, with the reason in `text`, if this node is still bootstrapping and the sender of
- * the handshake message `h` would divide the hash slots into a different number of groups. */
-bool bootstrap_conflicts(const struct node *n, const struct wire_hello *h, char *text, size_t size);
 /* Builds the first version of the cluster map (the record of all nodes and replication groups) from
  * the node's identity file. Every initial node computes the same map. */
 void ring_bootstrap(struct node *n);
@@ -181,15 +179,19 @@ void bootstrap_from_seeds(struct node *n, const struct wire_seed *plan);
 void bootstrap_finish(struct node *n);
 
 /* ---- cluster ids (cluster_id.c) ---- */
-uint64_t cluster_id_of_addresses(const struct identity *id); /* of a fixed list of nodes */
+uint64_t cluster_id_of_addresses(const struct identity *id); /* of a single node */
 uint64_t cluster_id_of_seeds(const struct identity *id);     /* with --seeds */
 /* Returns true for an initial node of a cluster that was created through --seeds. The cluster id
  * then fixes the data directories of all initial nodes. */
 bool bootstrap_was_seeded(const struct identity *id);
 
 /* ---- finding or creating a cluster through --seeds (seeds.c) ---- */
-/* Starts probing the seeds. Returns false with a message in `error` if the options are invalid. */
+/* Starts probing the seeds. Returns false with a message in `error` if there are none, or if the
+ * options are invalid. */
 bool seeds_start(struct node *n, char *error, size_t error_size);
+/* Returns true if this node stays up after its removal, and rejoins at its next start. Other nodes
+ * exit: one without seeds cannot rejoin, and a further lane is deleted by its supervisor. */
+bool seeds_outlast_removal(const struct node *n);
 /* Makes this node rejoin as a new one, unless it was removed while it was running. */
 void seeds_on_removal(struct node *n);
 /* Probes the seeds until this node is a member, and makes a removed node rejoin. */
@@ -212,8 +214,7 @@ void health_tick(struct node *n);
 void health_rebalance_leaders(struct node *n);
 
 /* ---- adding a new node to an existing cluster (join.c) ---- */
-/* Starts joining an existing cluster through the seeds or config.join. Returns false with a message
- * in `error` if no address is known. */
+/* Starts joining an existing cluster through the seeds. Fails like seeds_start. */
 bool join_start(struct node *n, char *error, size_t error_size);
 /* Sends or retries the join request until this node has become a member, and times out the probes
  * of other nodes' requests. */

@@ -40,8 +40,6 @@ bool colocation_resume(struct node *n, char *error, size_t error_size)
 {
     const struct identity *id = &n->identity;
     if (!id->node) return true; /* colocation_adopt checks the option */
-    if (!id->bootstrapped && n->config.colocate && !bootstrap_was_seeded(id))
-        return colocation_bootstrap(n, error, error_size);
     return option_agrees(n, &id->colocation, error, error_size);
 }
 

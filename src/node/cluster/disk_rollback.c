@@ -187,7 +187,7 @@ void rollback_reject_peer(struct node *n, struct io_conn *c, struct peer *p,
 
 /* ---- being rejected ---- */
 
-/* Writes the addresses of the known peers as a comma-separated list, in the format of --join. */
+/* Writes the addresses of the known peers as a comma-separated list, in the format of --seeds. */
 static void list_peers(const struct node *n, char *out, size_t size)
 {
     size_t at = 0;
@@ -236,14 +236,6 @@ void rollback_set_aside(struct node *n, const char *join, const char *reason)
 
 bool rollback_on_rejected(struct node *n, struct peer *p, const struct refusal *why)
 {
-    /* An earlier start with --initial-cluster left an identity that the cluster rejects. It never
-     * took part, so it has promised nothing. It is kept until a rejection proves it useless,
-     * because a new cluster cannot start without it. */
-    const char *join = n->config.join ? n->config.join : n->config.seeds.list;
-    if (n->identity.node_count && !n->identity.bootstrapped && join) {
-        rollback_set_aside(n, join, "the cluster rejects it and it holds no data");
-        return true;
-    }
     bool replaceable = why->code == REFUSAL_DISPENSABLE;
     if (!replaceable && why->code != REFUSAL_ROLLED_BACK) return false;
     struct rejection r = {.by = p->id, .replaceable = replaceable};

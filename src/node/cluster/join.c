@@ -19,8 +19,6 @@
 #define JOIN_RETRY           (500 * MS)
 #define JOIN_TIMEOUT         (15000 * MS)
 #define JOIN_REPLY_BYTES_MAX (64u << 20)
-/* The cluster needs some seconds to notice that the old node at this address died. */
-#define JOIN_INUSE_RETRY_FOR (20000 * MS)
 
 /* ---- the joining node ---- */
 
@@ -28,25 +26,9 @@ struct joining {
     struct node *node;
     struct io_conn *conn;
     struct peer_auth auth;
-    /* current position in the list of --join addresses; NULL before the first attempt */
-    const char *at;
     char address[RING_ADDRESS_BYTES]; /* the member that is being contacted */
-    uint64_t dial_at, give_up_at, logged_at, began_at;
+    uint64_t dial_at, give_up_at, logged_at;
 };
-
-static const char *join_list(const struct node *n)
-{
-    if (n->config.seeds.list) return seeds_join_address(n);
-    return n->config.join ? n->config.join : n->identity.join;
-}
-
-/* Advances to the next --join address, in round-robin order. */
-static void next_address(struct joining *j)
-{
-    const char *comma = j->at ? strchr(j->at, ',') : NULL;
-    j->at = comma ? comma + 1 : join_list(j->node);
-    snprintf(j->address, sizeof j->address, "%.*s", (int)strcspn(j->at, ","), j->at);
-}
 
 static void retry_later(struct joining *j, const char *why)
 {
@@ -56,14 +38,6 @@ static void retry_later(struct joining *j, const char *why)
     if (j->logged_at && n->now < j->logged_at + 5000 * MS) return;
     j->logged_at = n->now;
     node_log(n, LOG_LEVEL_WARN, "joining through %s: %s; retrying", j->address, why);
-}
-
-static bool is_permanent_error(const struct joining *j, enum refusal_code code)
-{
-    /* With --seeds, the node waits for as long as the old node at its address answers. */
-    bool early = j->node->config.seeds.list || j->node->now < j->began_at + JOIN_INUSE_RETRY_FOR;
-    if (code == REFUSAL_ADDRESS_IN_USE) return !early;
-    return code == REFUSAL_INVALID || code == REFUSAL_CLUSTER_FULL;
 }
 
 /* Applies a JOINED reply. Returns NULL on success, otherwise the reason for the failure. */
@@ -104,11 +78,12 @@ static const char *on_joined(struct node *n, struct bytes payload)
     error = ring_save_now(n);
     if (!error) error = identity_save(n->io, &id);
     if (error) return strerror(-error);
+    bool is_first_time = !n->identity.node;
     n->identity = id;
     node_log(n, LOG_LEVEL_INFO, "joined cluster %016llx as node %u", (unsigned long long)w.cluster,
              w.node);
     node_on_id_assigned(n);
-    node_start_participating(n);
+    node_start_participating(n, is_first_time);
     n->hooks.cluster->joined(n);
     return NULL;
 }
@@ -126,11 +101,11 @@ static void on_refusal(struct joining *j, const struct refusal *why)
     struct node *n = j->node;
     char text[sizeof why->text + 16];
     snprintf(text, sizeof text, "%s%s", refusal_prefix(why->code), why->text);
-    if (why->code == REFUSAL_REMOVED && n->config.seeds.list)
+    if (why->code == REFUSAL_REMOVED && seeds_outlast_removal(n))
         seeds_on_removal(n);
     else if (why->code == REFUSAL_REMOVED)
         node_exit_removed(n, "the cluster does not let this node join: %s", text);
-    else if (is_permanent_error(j, why->code))
+    else if (why->code == REFUSAL_INVALID || why->code == REFUSAL_CLUSTER_FULL)
         node_fatal(n, "the cluster does not let this node join: %s", text);
     else
         retry_later(j, text);
@@ -193,20 +168,9 @@ static const struct io_handler joining_handler = {
 
 bool join_start(struct node *n, char *error, size_t error_size)
 {
-    if (n->config.seeds.list) {
-        if (!seeds_start(n, error, error_size)) return false;
-    } else if (!join_list(n)[0]) {
-        snprintf(error, error_size,
-                 n->identity.node
-                     ? "this node's copy of the cluster map is missing or damaged; start it with "
-                       "--seeds HOST:PORT, the peer address of any other node"
-                     : "this data directory has not finished joining a cluster; start the node "
-                       "with --seeds HOST:PORT, the peer address of any member");
-        return false;
-    }
+    if (!seeds_start(n, error, error_size)) return false;
     n->cluster.joining = mem_zalloc(sizeof *n->cluster.joining);
     n->cluster.joining->node = n;
-    n->cluster.joining->began_at = n->now;
     return true;
 }
 
@@ -235,8 +199,8 @@ void join_tick(struct node *n)
             j,
             "no reply within 15 s (--seeds needs a node's peer address, not its client address)");
     }
-    if (j->conn || !join_list(n)[0] || !node_due(n, j->dial_at)) return;
-    next_address(j);
+    if (j->conn || !seeds_join_address(n)[0] || !node_due(n, j->dial_at)) return;
+    snprintf(j->address, sizeof j->address, "%s", seeds_join_address(n));
     j->conn = peer_tls_connect(n, j->address, &joining_handler, j, &j->auth);
     if (!j->conn) {
         retry_later(j, "cannot connect to this address");

@@ -6,8 +6,8 @@
  * contact with a peer, a node therefore fetches that peer's map before it forwards commands to it.
  *
  * The copy is saved in the file "ring", because a node must know its peers' addresses when it
- * starts. If the file is lost, an initial node falls back on the --initial-cluster addresses, and a
- * node that joined must fetch the map again with --join. */
+ * starts. If the file is lost, an initial node falls back on the addresses in its identity, and a
+ * node that joined must fetch the map again from its seeds. */
 #include "node/cluster/cluster.h"
 #include "node/cluster/access_control.h"
 #include "node/cluster/address.h"
@@ -606,12 +606,11 @@ static bool is_participating(const struct node *n, int i)
 /* Proposes the first cluster map, built from the information that every initial node has. Returns
  * false if it must wait.
  *
- * The map binds each node id to a disk permanently, so all initial nodes must participate first. A
- * disk that has connected but does not participate yet may still be rejected by a majority that
- * knows an earlier disk (bootstrap_if_ready). Even if it is accepted, it may need an initial node
- * that the map could remove in the meantime. After an unsafe recovery
- * (unsafe_recovery.c) the operator has declared the other nodes lost, so there is no wait. Nor is
- * there one with --seeds, where the disks were fixed before any node participated. */
+ * The map binds each node id to a disk permanently. Seeds fix the disks before any node takes part.
+ * A cluster that an earlier release formed from addresses alone must wait until all initial nodes
+ * take part, because a disk that has only connected may be a lost one's successor. After an unsafe
+ * recovery (unsafe_recovery.c) the operator has declared the other nodes lost, so there is no wait.
+ */
 static bool propose_first_map(struct node *n)
 {
     const struct identity *id = &n->identity;

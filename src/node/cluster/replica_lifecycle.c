@@ -126,7 +126,7 @@ static bool open_or_create(struct node *n, char *error, size_t error_size)
     if (records || !n->identity.node_count || !has_initial_replicas(n)) return true;
     (void)io_file_list(n->io, "log-", count_file, &wal_files);
     /* a node opens its WAL while it probes its seeds, but writes nothing until it participates */
-    if (wal_files && (n->identity.bootstrapped || !bootstrap_was_seeded(&n->identity))) {
+    if (wal_files && n->identity.bootstrapped) {
         snprintf(error, error_size,
                  "the data directory has a write-ahead log, but its store is empty or missing; "
                  "restore the store, or use an empty directory with --seeds");

@@ -317,11 +317,8 @@ static bool inventory_read(const struct node *n, struct inventory *v)
     return !r.bad && shard_record_decode(0, all, &v->all, &v->counts);
 }
 
-static const char *option_conflict(const struct node_config *c, const struct origin *o)
+static const char *option_conflict(const struct node_config *c)
 {
-    if (c->join && !o->recovered_groups)
-        return "cannot start with --join: this data directory was restored from a backup, which "
-               "starts a new cluster; remove --join, or join with an empty directory";
     if (c->hold_cluster_version)
         return "cannot start with --hold-cluster-version: this data directory was restored from a "
                "backup, whose rows need the current cluster version; remove the option";
@@ -352,8 +349,7 @@ bool restored_find(struct node *n, uint64_t *fingerprint, char *error, size_t er
     buf_deinit(&o.record);
     *fingerprint = o.fingerprint;
     if (result == ENGINE_ABSENT) return true;
-    const char *problem =
-        result == ENGINE_FOUND ? option_conflict(&n->config, &o) : TEXT_UNREADABLE;
+    const char *problem = result == ENGINE_FOUND ? option_conflict(&n->config) : TEXT_UNREADABLE;
     if (problem) snprintf(error, error_size, "%s", problem);
     if (problem || !check_databases(n, error, error_size)) return false;
     node_log(

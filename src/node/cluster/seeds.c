@@ -16,7 +16,7 @@
 #define ROUND_TIMEOUT (2000 * MS)
 /* Members dial a lost node's address at least every 1.5 s. The first seed waits this long before it
  * bootstraps, so that surviving members which are not seeds can reach it. */
-#define LISTEN_FIRST (2000 * MS)
+#define LISTEN_FIRST_MS 2000
 /* Contact with a member prevents bootstrapping for this long. The memory must expire, because the
  * first seed may have lost its disk before any other node took its place in the cluster. */
 #define REMEMBER_FOR     (10000 * MS)
@@ -82,6 +82,8 @@ void seeds_on_contact(struct node *n, struct bytes address)
 {
     struct seeds *s = n->cluster.seeds;
     if (!s) return;
+    /* The initial nodes should start together, or the first ones would win all elections. */
+    if (!(s->in_round || had_recent_contact(s))) node_schedule_tick(n, s->round_at = n->now);
     s->contact_at = n->now;
     snprintf(s->contact, sizeof s->contact, "%.*s", (int)address.size, (const char *)address.data);
 }
@@ -89,6 +91,11 @@ void seeds_on_contact(struct node *n, struct bytes address)
 const char *seeds_join_address(const struct node *n)
 {
     return n->cluster.seeds ? n->cluster.seeds->through : "";
+}
+
+bool seeds_outlast_removal(const struct node *n)
+{
+    return n->config.seeds.list && !n->config.lanes.self.index;
 }
 
 /* ---- answering a probe ---- */
@@ -312,6 +319,14 @@ static void create_cluster(const struct seeds *s)
     bootstrap_from_seeds(s->node, &plan);
 }
 
+/* A node that may only join would otherwise not reveal a wrong secret or port. */
+static void log_failed_probe(const struct seeds *s, const char *logged)
+{
+    const struct probe *p = find_obstacle(s);
+    if (p && !p->disk && !strstr(logged, p->obstacle))
+        node_log(s->node, LOG_LEVEL_WARN, "seed %s %s", p->address, p->obstacle);
+}
+
 static void round_end(struct seeds *s)
 {
     struct node *n = s->node;
@@ -322,12 +337,19 @@ static void round_end(struct seeds *s)
     s->in_round = false;
     s->round_at = n->now + ROUND_PAUSE + io_random(n->io) % ROUND_PAUSE;
     choose_member(s);
-    if (s->through[0] || n->now < n->lifecycle.started_at + LISTEN_FIRST + round_ns) return;
+    uint32_t wait_ms = n->config.seeds.wait_ms ? n->config.seeds.wait_ms : LISTEN_FIRST_MS;
+    uint64_t listens_until = n->lifecycle.started_at + wait_ms * MS;
+    if (s->through[0]) return;
+    if (n->now < listens_until + round_ns) {
+        s->round_at = u64_min(s->round_at, u64_max(listens_until, n->now));
+        return;
+    }
     if (!must_wait(s, why, sizeof why)) {
         create_cluster(s);
     } else if (n->now >= s->log_at) {
         s->log_at = n->now + LOG_EVERY;
         node_log(n, LOG_LEVEL_WARN, "waiting for a cluster: %s", why);
+        log_failed_probe(s, why);
     }
 }
 
@@ -373,7 +395,7 @@ static uint64_t round_deadline(const struct seeds *s)
 void seeds_tick(struct node *n)
 {
     struct seeds *s = n->cluster.seeds;
-    if (n->config.seeds.list && n->identity.node) check_membership(n);
+    if (seeds_outlast_removal(n) && n->identity.node) check_membership(n);
     if (!s || n->lifecycle.dead) return;
     if (n->lifecycle.active) {
         seeds_free(n);
@@ -397,10 +419,20 @@ static bool initial_addresses_fit(const struct seeds *s, char *error, size_t err
     return false;
 }
 
+/* A node that was set aside needs no --seeds, because it has recorded its former peers. */
 bool seeds_start(struct node *n, char *error, size_t error_size)
 {
+    const char *at = n->config.seeds.list ? n->config.seeds.list : n->identity.join;
+    if (!*at) {
+        snprintf(error, error_size,
+                 n->identity.node
+                     ? "this node's copy of the cluster map is missing or damaged; start it with "
+                       "--seeds HOST:PORT, the peer address of any other node"
+                     : "this data directory has not finished joining a cluster; start the node "
+                       "with --seeds HOST:PORT, the peer address of any member");
+        return false;
+    }
     struct seeds *s = n->cluster.seeds = mem_zalloc(sizeof *s);
-    const char *at = n->config.seeds.list;
     struct initial_layout layout;
     s->node = n;
     s->restored_node = (uint8_t)restored_layout(n, &layout);
@@ -412,6 +444,7 @@ bool seeds_start(struct node *n, char *error, size_t error_size)
         snprintf(p->address, sizeof p->address, "%.*s", (int)size, at);
         at += size + (at[size] == ',');
     }
+    if (!n->config.seeds.list) return true;
     s->initial_count = n->config.seeds.initial_size ? n->config.seeds.initial_size : s->count;
     if (!*at && s->count && s->initial_count <= s->count &&
         s->initial_count <= NODE_INITIAL_NODES_MAX)

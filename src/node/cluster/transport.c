@@ -1,7 +1,7 @@
 /* Connections between nodes. Each node opens one connection to every other node and sends its
  * messages on it. It receives the other nodes' messages on the connections that they opened. After
  * authentication, the first frame in each direction is a HELLO. A node whose data directory id
- * differs from the recorded one is rejected, and stops. A node believes only a process that it has
+ * differs from the recorded one is rejected. A node believes only a process that it has
  * reached by dialling (handshake.c). */
 #include "node/cluster/cluster.h"
 #include "node/groups/repair.h"
@@ -89,27 +89,6 @@ static bool disk_is_known(const struct node *n, const struct wire_hello *h)
 {
     uint64_t known = disk_of(n, h->node);
     return known == h->disk || !known;
-}
-
-/* A new disk participates only once a majority of the other initial nodes (both others, in a
- * cluster of three) has recorded it. Two disks with the same node id would need two such
- * majorities. These overlap in one node, which rejects the second disk (disk_is_known). Without
- * this rule, a node that lost its disk could overrule entries that it had accepted, together with a
- * node that never saw the old disk. */
-static bool majority_recorded_disk(const struct node *n)
-{
-    int others = n->identity.node_count - 1, know = 0;
-    for (uint16_t i = 1; i <= n->identity.node_count; i++)
-        know += node_peer(n, i) && node_peer(n, i)->knows_my_disk;
-    return know > others / 2;
-}
-
-static void bootstrap_if_ready(struct node *n)
-{
-    if (n->identity.bootstrapped || n->identity.rolled_back || !rollback_records_durable(n) ||
-        !majority_recorded_disk(n))
-        return;
-    bootstrap_finish(n);
 }
 
 /* Returns true, with the rejection in `why`, if the peer's disk was retired: its node was removed,
@@ -225,7 +204,6 @@ static bool protocol_differs(const struct node *n, const struct wire_hello *h, c
 
 static void record_hello(const struct node *n, struct peer *p, const struct wire_hello *h)
 {
-    if (h->receiver_disk == n->identity.disk) p->knows_my_disk = true;
     p->incarnation = h->incarnation;
     p->cluster_version = h->cluster_version;
     buf_clear(&p->options);
@@ -295,11 +273,6 @@ static struct peer *hello_check(struct node *n, struct io_conn *c, const struct 
                   c->peer);
         return NULL;
     }
-    if (bootstrap_conflicts(n, h, text, sizeof text)) {
-        refusal_put(io_conn_out(c), REFUSAL_OTHER, text);
-        peer_warn(p, text, c->peer);
-        return NULL;
-    }
     return colocation_accepts_peer(n, c, h) ? p : NULL;
 }
 
@@ -308,11 +281,6 @@ static struct peer *hello_check(struct node *n, struct io_conn *c, const struct 
 static bool hello_needs_dial(struct node *n, struct peer *p, const struct wire_hello *h)
 {
     if (rollback_may_check(n, p, h)) return false;
-    /* The answer must show a bootstrapping node that its disk is recorded. A copy has the same. */
-    if (p->id <= n->identity.node_count && !disk_of(n, p->id)) {
-        n->identity.disks[p->id] = h->disk;
-        identity_save_async(n);
-    }
     copy_text(p->claims.address, sizeof p->claims.address, h->peer);
     if (p->claims.run == h->history.id[0]) return true;
     p->claims.run = h->history.id[0];
@@ -378,7 +346,7 @@ static void on_paxos(struct node *n, struct peer *p, struct bytes payload, struc
     if (g && n->lifecycle.active) group_message(g, message, whole, p->id);
 }
 
-/* A rejection stops only a node that never participated, or one that was removed. A removal refers
+/* A rejection stops only a node that was rolled back or removed. A removal refers
  * to this node's own data directory id, so it cannot come from another cluster that now has the
  * peer's address. A node that was removed while offline may still hold replicas, but those were
  * rebuilt elsewhere first. With --seeds, a removed node waits or rejoins instead (seeds.c). */
@@ -387,19 +355,16 @@ static void on_refuse(struct node *n, struct peer *p, struct bytes payload)
     struct refusal r = refusal_get(payload);
     if (r.code == REFUSAL_UNREACHED) {
         if (!p->in) address_on_unreached(n, p->id); /* otherwise the rejection is outdated */
-    } else if ((r.code == REFUSAL_REMOVED || r.code == REFUSAL_REPLACED) && n->config.seeds.list) {
+    } else if ((r.code == REFUSAL_REMOVED || r.code == REFUSAL_REPLACED) &&
+               seeds_outlast_removal(n)) {
         peer_warn(p, r.text, p->address);
         if (r.code == REFUSAL_REMOVED) seeds_on_removal(n);
     } else if (r.code == REFUSAL_REMOVED)
         node_exit_removed(n, "%s", r.text);
     else if (r.code == REFUSAL_REPLACED)
         node_fatal(n, "%s", r.text);
-    else if (rollback_on_rejected(n, p, &r))
-        return;
-    else if (n->identity.bootstrapped)
+    else if (!rollback_on_rejected(n, p, &r))
         peer_warn(p, r.text, p->address);
-    else
-        node_fatal(n, "node %u rejected this node: %s", p->id, r.text);
 }
 
 static bool on_packed_command(struct peer *p, struct wire_command *command)
@@ -664,7 +629,6 @@ static void finish_handshake(struct peer *p)
                            p->id, p->address, p->relay);
         for (uint32_t i = 0; i < n->group_count; i++) group_signal(n->group[i], WAIT_ANY_REASON);
     }
-    bootstrap_if_ready(n);
 }
 
 void peers_on_records_durable(struct node *n)
@@ -911,14 +875,12 @@ static bool is_known_address(const struct node *n, struct bytes address)
     return bytes_equal(address, bytes_str(n->advertised.peer));
 }
 
-/* Picks a random address from --seeds, --initial-cluster or --join that neither this node nor a
+/* Picks a random address from --seeds that neither this node nor a
  * peer is known to have. Returns false if there is none. */
 static bool pick_seed_address(struct node *n, char *out, size_t size)
 {
-    const char *list = n->config.initial_cluster ? n->config.initial_cluster : n->config.join;
-    if (!list) list = n->config.seeds.list;
     uint32_t count = 0;
-    for (const char *at = list; at && *at; at += *at == ',') {
+    for (const char *at = n->config.seeds.list; at && *at; at += *at == ',') {
         struct bytes address = bytes_of(at, strcspn(at, ","));
         if (!is_known_address(n, address) && address.size < size && io_random(n->io) % ++count == 0)
             copy_text(out, size, address);
@@ -1290,7 +1252,7 @@ void peer_update(struct node *n, uint16_t id)
         bool succeeded = id > n->identity.node;
         if (!succeeded && row->disk != n->identity.disk) return;
         bool removed = succeeded || row->state == RING_NODE_REMOVED;
-        if (removed && n->config.seeds.list)
+        if (removed && seeds_outlast_removal(n))
             node_log(n, LOG_LEVEL_WARN,
                      "this node was removed from the cluster; at its first start after the "
                      "removal, it joins as a new node");

@@ -111,8 +111,7 @@ struct peer {
     uint16_t relay;   /* the node through which `out` passes (cluster/relay.h); 0: none */
     bool tries_relay; /* the next dial uses a relay; clearing it ends a relayed `out` */
     uint32_t relay_failures;
-    bool knows_my_disk; /* it has recorded this node's disk id */
-    bool removed;       /* removed from the cluster; freed in the next loop iteration */
+    bool removed; /* removed from the cluster; freed in the next loop iteration */
     char client[RING_ADDRESS_BYTES], http[RING_ADDRESS_BYTES], zone[RING_ZONE_BYTES];
     uint16_t sentinel_port[2]; /* as in struct node_config */
     struct buf options;        /* from its last HELLO (cluster/agreed_options.h) */

@@ -61,8 +61,7 @@ struct identity {
     struct identity_rejection rejection[IDENTITY_REJECTIONS]; /* newest first */
     bool rolled_back; /* a peer knows a later incarnation, so this node must not participate */
     uint32_t groups, replicas;
-    /* True once this node is a confirmed member of the cluster: it has joined, or a majority of the
-     * other initial members have recorded its data directory's id. */
+    /* True once this node may take part: it has joined, or has created its initial replicas. */
     bool bootstrapped;
     bool witness;        /* permanent: the node's replicas vote but store no data */
     uint16_t node_count; /* number of initial members; 0: this node joined later */

@@ -10,8 +10,6 @@
 #include "sim/faults/nemesis.h"
 #include "store/wal.h"
 
-#define NOBODY "10.0.0.1:1" /* an address at which nothing listens */
-
 struct copy {
     struct object_store store; /* must be first; stands for the cluster's backup target */
     struct sim *s;
@@ -21,7 +19,7 @@ struct copy {
     struct node *node; /* NULL while it is down */
     struct node_config config;
     struct prng random;
-    char listen[32], peer[32], join[32];
+    char listen[32], peer[32];
     bool is_twin;
 };
 
@@ -132,9 +130,9 @@ static void configure(struct nemesis *n, struct copy *c, const struct member *m)
     config->keyring = NULL;
     config->standby.open = NULL;
     if (config->backup_store) config->backup_store = &c->store;
-    snprintf(c->join, sizeof c->join, "%s", n->s->member[draw(n, 0, n->s->nodes - 1)].peer);
-    if (c->is_twin) config->initial_cluster = NULL, config->groups = config->replicas = 0;
-    if (c->is_twin || config->join) config->join = c->join;
+    /* A twin of the first seed that finds only empty seeds would be free to create a cluster. */
+    config->seeds.never_bootstrap = true;
+    if (!config->seeds.list && c->is_twin) config->seeds.list = c->s->seeds;
     /* Simulated lanes have no local addresses, so a clone would announce its own to the others. */
     if (!c->is_twin && !config->lanes.self.host && draw(n, 0, 2) == 0) config->peer = c->peer;
 }
@@ -238,11 +236,12 @@ static void remount_all(struct task *t)
     }
 }
 
-/* The nodes try to join each other, as with --bootstrap no. */
+/* The nodes must wait for each other, and not form a second cluster. */
 static void unmount_all(struct nemesis *n)
 {
     struct sim *s = n->s;
     struct node_set hosts = {0};
+    if (!s->cluster) return;
     for (const struct member *m = s->member; m < s->member + s->nodes; m++) {
         if (m->state == MEMBER_IDLE) continue;
         if (m->state == MEMBER_LOST || m->damaged || m->store_corrupt || !m->id) return;
@@ -253,7 +252,6 @@ static void unmount_all(struct nemesis *n)
         struct member *m = &s->member[i];
         if (m->state == MEMBER_UP) member_kill(m, WORLD_POWER);
         member_unmount(m);
-        snprintf(m->join, sizeof m->join, NOBODY);
         nemesis_restart(n, m, draw_ms(n, 1, 300));
     }
     nemesis_after(n, draw_ms(n, 200, 2000), remount_all, 0, 0, 0)->hosts = hosts;

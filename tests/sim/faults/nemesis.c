@@ -155,12 +155,13 @@ void nemesis_on_node_exit(struct nemesis *n, struct member *m)
 {
     bool rolled_back = strstr(m->exit_message, "starts again, and waits"),
          quarantined = strstr(m->exit_message, "set aside");
+    bool has_formed = strstr(m->exit_message, "restarts as node");
     m->rejected |= rolled_back;
     if (quarantined && sim_has(n->s, SIM_WITH_ELASTIC)) member_wipe(m);
     if (m->damaged && !rolled_back && !m->killed_in_write && !m->may_exit)
         m->state = MEMBER_LOST;
     else
-        nemesis_restart(n, m, duration(n));
+        nemesis_restart(n, m, has_formed ? draw_ms(n, 1, 20) : duration(n));
 }
 
 static void kill(struct nemesis *n, struct member *m, enum world_death how)
@@ -985,9 +986,39 @@ static void set_background_faults(struct nemesis *n)
         }
 }
 
+/* Erases the disk of an initial node that may not know its id yet. The first seed may have listed
+ * that disk already, so the id counts as lost until the new disk turns out to get it. */
+static void wipe_while_forming(struct nemesis *n, struct member *m)
+{
+    struct sim *s = n->s;
+    if (!m || s->cluster || s->initial_nodes < 3 || s->site || s->regions) return;
+    if (s->result->cover.forming_wipes || m->host >= s->initial_nodes) return;
+    SIM_COUNT(s, forming_wipes);
+    member_kill(m, WORLD_POWER);
+    member_wipe(m);
+    s->id[m->host + 1].lost = true;
+    nemesis_restart(n, m, draw_ms(n, 1, 500));
+}
+
+/* The cluster forms too quickly for the usual intervals between faults. a: the faults left. */
+static void disturb_forming(struct task *t)
+{
+    struct nemesis *n = t->n;
+    struct sim *s = n->s;
+    if (s->formed_at || s->faults_ended || !t->a) return;
+    SIM_COUNT(s, forming_faults);
+    if (run_allows(s, FAMILY_DISK) && draw(n, 0, 3) == 0)
+        wipe_while_forming(n, any_up(n));
+    else
+        nemesis_inject_any(n);
+    nemesis_after(n, draw_ms(n, 1, 300), disturb_forming, t->a - 1, 0, 0);
+}
+
 void nemesis_start(struct nemesis *n, uint64_t fault_phase_ns)
 {
     set_background_faults(n);
+    if (!n->s->fault_free && !n->s->growing && draw(n, 0, 2) == 0)
+        nemesis_after(n, draw_ms(n, 1, 500), disturb_forming, (uint32_t)draw(n, 1, 6), 0, 0);
     for (uint32_t f = 0; f < FAULTS; f++)
         if (n->schedule[f].mean_ns)
             world_after(n->s->w, draw(n, 1, 2 * n->schedule[f].mean_ns), schedule_fire,
@@ -1006,31 +1037,6 @@ static void links_heal(struct sim *s, uint32_t keep_down)
             link_reset(s, i, j);
             if (i != j && (i == keep_down || j == keep_down)) world_block(s->w, i, j, true);
         }
-}
-
-static bool join_target_is_unusable(const struct member *m)
-{
-    const struct sim *s = m->s;
-    for (uint32_t i = 0; i < s->nodes; i++)
-        if (strcmp(s->member[i].peer, m->join) == 0)
-            return s->member[i].state != MEMBER_UP || !s->member[i].id || s->member[i].isolated;
-    return true;
-}
-
-/* Every 2 s, restarts each joining node whose contact cannot admit it, so that it picks another
- * contact. */
-static void retry_stuck_joins(struct task *t)
-{
-    struct nemesis *n = t->n;
-    for (uint32_t i = 0; i < n->s->nodes; i++) {
-        struct member *m = &n->s->member[i];
-        if (m->state != MEMBER_UP || !m->config.join || node_id(m->node) ||
-            !join_target_is_unusable(m))
-            continue;
-        member_kill(m, WORLD_EXIT);
-        nemesis_restart(n, m, 0);
-    }
-    nemesis_after(n, 2 * SECOND, retry_stuck_joins, 0, 0, 0);
 }
 
 void nemesis_heal(struct nemesis *n, uint32_t keep_down)
@@ -1059,7 +1065,6 @@ void nemesis_heal(struct nemesis *n, uint32_t keep_down)
     }
     links_heal(s, keep_down);
     regions_heal(s);
-    nemesis_after(n, 10 * MILLISECOND, retry_stuck_joins, 0, 0, 0);
 }
 
 void nemesis_free(struct nemesis *n)

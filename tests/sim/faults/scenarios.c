@@ -50,16 +50,6 @@ void inject_lease_amnesia(struct nemesis *n)
 
 /* ---- an erased disk ---- */
 
-/* Erases the member's disk without reconfiguring the node or informing the cluster. */
-static void format(struct nemesis *n, struct member *m)
-{
-    SIM_COUNT(n->s, format);
-    if (m->state == MEMBER_UP) member_kill(m, WORLD_POWER);
-    m->damaged = true;
-    world_log(n->s->w, m->host, "disk erased");
-    member_format(m);
-}
-
 /* Crashes the up-to-date nodes as soon as the erased node participates in consensus, or once it is
  * clear that it will not. a: the erased host; hosts: the lagging ones; c: remaining
  * polls. */
@@ -69,7 +59,7 @@ static void crash_up_to_date_nodes(struct task *t)
     const struct member *forgot = &n->s->member[t->a];
     bool takes_part = forgot->state == MEMBER_UP && node_is_active(forgot->node);
     if (n->s->faults_ended) return;
-    if (t->c && forgot->state != MEMBER_LOST && !takes_part) {
+    if (t->c && !takes_part) {
         nemesis_after(n, 2 * MILLISECOND, crash_up_to_date_nodes, t->a, 0, t->c - 1)->hosts =
             t->hosts;
         return;
@@ -88,10 +78,12 @@ static void power_loss_with_format(struct task *t)
 {
     struct nemesis *n = t->n;
     struct member *forgets = &n->s->member[t->a];
-    if (n->s->faults_ended || forgets->state != MEMBER_UP || forgets->config.join ||
-        forgets->damaged || !members_may_lose(n->s, forgets))
+    if (n->s->faults_ended || forgets->state != MEMBER_UP || forgets->damaged ||
+        !members_may_lose(n->s, forgets))
         return;
-    format(n, forgets);
+    SIM_COUNT(n->s, format);
+    member_kill(forgets, WORLD_POWER);
+    member_wipe(forgets);
     nemesis_restart(n, forgets, draw_ms(n, 1, 50));
     for (uint32_t i = 0; i < n->s->nodes; i++) {
         struct member *m = &n->s->member[i];
@@ -103,17 +95,16 @@ static void power_loss_with_format(struct task *t)
 }
 
 /* Makes a minority lag, then cuts the power and erases the disk of one up-to-date node. All nodes
- * restart at once, because an empty disk participates only after the other nodes have recorded it,
- * and they must reject it based on their durable state. The up-to-date nodes can reach only the
- * erased node, and then crash. If the erased node were admitted, it and the lagging minority would
- * form a majority that lacks the recently chosen entries. */
+ * restart at once, so that they must recognize the new disk from their durable state. The
+ * up-to-date nodes can reach only the erased node, and then crash. If the erased node got its old
+ * id, it and the lagging minority would form a majority that lacks the recently chosen entries. */
 void inject_format(struct nemesis *n)
 {
     struct sim *s = n->s;
     struct member *m = nemesis_victim(n);
     struct node_set lag = {0};
     uint32_t wanted = (s->nodes - 1) / 2;
-    if (!m || m->config.join || s->initial_nodes < 3) return;
+    if (!m || m->joins || s->initial_nodes < 3) return;
     while ((uint32_t)node_set_count(lag) < wanted) {
         uint32_t i = (uint32_t)draw(n, 0, s->nodes - 1);
         if (i != m->host) node_set_add(&lag, i);

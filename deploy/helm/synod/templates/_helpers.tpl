@@ -151,7 +151,7 @@ make private, because root owns the volume. */}}
       "oidc-bearer-file" "/etc/synod/kubernetes/token") }}
 {{- end }}
 {{- range $key, $value := .Values.config }}
-{{- if or (hasKey $options $key) (has $key (list "announce" "zone" "requirepass" "acl-users" "aclfile" "port" "bind" "join" "initial-cluster" "initial-size" "witness")) }}
+{{- if or (hasKey $options $key) (has $key (list "announce" "zone" "requirepass" "acl-users" "aclfile" "port" "bind" "initial-size" "witness")) }}
 {{- fail (printf "config.%s conflicts with the options that the chart sets; remove it" $key) }}
 {{- end }}
 {{- if kindIs "bool" $value }}{{ $value = ternary "yes" "no" $value }}{{ end }}

@@ -84,8 +84,7 @@ def restore(c, source, to_ms=None, layout=None):
 
 def restore_with_groups(env, c, source, to_ms, groups):
     """Restores into a cluster whose nodes have no directories, with a new layout."""
-    seeded = env.long and env.rng.random() < 0.5  # as in containers; it takes 2 s longer
-    c.bootstrap_args = ["--seeds" if seeded else "--initial-cluster", ",".join(n.peer for n in c.nodes), "--groups", str(groups), *SMALL]
+    c.bootstrap_args = ["--seeds", ",".join(n.peer for n in c.nodes), "--groups", str(groups), *SMALL]
     return restore(c, source, to_ms, ["--groups", str(groups), "--replicas", "2"] if len(c.nodes) > 1 else None)
 
 

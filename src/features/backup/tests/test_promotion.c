@@ -538,7 +538,9 @@ TEST(writes_time_out_on_a_node_with_a_backup_target_that_has_not_joined)
     cluster_prepare(&s.c, 3, 1, 0);
     s.c.member[0].config.backup_store = s.own = object_memory_open(bucket);
     s.c.member[0].config.backup_target = "memory";
-    cluster_start(&s.c, 0);
+    for (uint32_t i = 0; i < 3; i++) cluster_start(&s.c, i);
+    while (!node_id(s.c.member[0].node)) assert_true(world_step(s.c.w));
+    cluster_isolate(&s.c, 0, true);
     expect_held_writes_to_time_out(&s);
     cluster_deinit(&s.c);
     buf_deinit(&s.reply);

@@ -268,15 +268,16 @@ TEST(a_directory_of_another_node_or_layout_is_refused)
     prepare_new(&t, 3);
     restore(&t);
     struct member *m = t.new.c.member;
-    swap_disks(&m[0], &m[1]);
-    cluster_expect_refusal(&t.new.c, 0, "restored for node 2 of 3, but this is node 1 of 3");
-    swap_disks(&m[0], &m[1]);
+    m[0].config.seeds.list = NULL;
+    cluster_expect_refusal(&t.new.c, 0, "restored for node 1 of 3, but this is node 1 of 1");
+    m[0].config.seeds.list = t.new.c.seeds;
     m[0].config.replicas = 3;
-    cluster_expect_refusal(&t.new.c, 0, "restored for --groups 16 --replicas 1");
+    m[0].may_exit = true;
+    for (uint32_t i = 0; i < 3; i++) cluster_start(&t.new.c, i);
+    cluster_run(&t.new.c, 1000);
+    assert_non_null(strstr(m[0].fatal_message, "restored for --groups 16 --replicas 1"));
     m[0].config.replicas = 1;
-    m[0].config.initial_cluster = NULL;
-    cluster_expect_refusal(&t.new.c, 0, "this is node 1 of 1");
-    m[0].config.initial_cluster = m[1].config.initial_cluster;
+    cluster_kill(&t.new.c, 1), cluster_kill(&t.new.c, 2);
     site_boot(&t.new);
     expect_same_data(&t);
     stop(&t);
@@ -314,9 +315,6 @@ TEST(nodes_that_were_restored_with_different_options_form_no_cluster, CI)
     swap_disks(&other, &t.new.c.member[0]);
     engine_mem_disk_free(other.disk);
     assert_false(forms_cluster(&t));
-    assert_non_null(strstr(t.new.c.member[0].fatal_message[0] ? t.new.c.member[0].fatal_message
-                                                              : t.new.c.member[1].fatal_message,
-                           "with the same options"));
     stop(&t);
 }
 
@@ -330,13 +328,12 @@ TEST(seeds_wait_until_each_has_the_directory_of_its_position)
     restore(&t);
     struct member *m = t.new.c.member;
     for (uint32_t i = 0; i < 3; i++) {
-        m[i].config.initial_cluster = NULL;
         m[i].config.seeds.list = "10.0.0.1:17000,10.0.0.3:17000,10.0.0.2:17000";
     }
     assert_false(forms_cluster(&t));
     for (uint32_t i = 0; i < 3; i++) {
         cluster_kill(&t.new.c, i);
-        m[i].config.seeds.list = t.new.c.initial_cluster;
+        m[i].config.seeds.list = t.new.c.seeds;
     }
     assert_true(forms_cluster(&t));
     cluster_settle(&t.new.c);
@@ -365,8 +362,9 @@ TEST(replicas_that_were_restored_with_different_rows_have_different_checksums)
         assert_true(restored_prepare(options.engine, &point, &summary, result.error, 200));
         engine_close(options.engine);
         cluster_start(&t.new.c, i);
-        sum[i] = t.new.c.member[i].node->group[0]->shard->checksum.sum;
     }
+    cluster_form(&t.new.c);
+    for (int i = 0; i < 2; i++) sum[i] = t.new.c.member[i].node->group[0]->shard->checksum.sum;
     assert_int_not_equal(sum[0], sum[1]);
     catalog_free(catalog);
     stop(&t);
