@@ -40,6 +40,20 @@ static void retry_later(struct joining *j, const char *why)
     node_log(n, LOG_LEVEL_WARN, "joining through %s: %s; retrying", j->address, why);
 }
 
+/* Returns true if a group counts on the vote of a node that has not taken part yet. */
+static bool is_initial_voter(const struct wire_joined *w)
+{
+    struct ring_row row;
+    for (struct reader r = reader_of(w->rows); reader_remaining(&r) && !r.bad;) {
+        if (!ring_row_decode(reader_blob(&r), &row) || row.type != RING_ROW_GROUP ||
+            row.group.state == RING_GROUP_FREE)
+            continue;
+        int at = paxos_config_member(&row.group.config, w->node);
+        if (at >= 0 && row.group.config.member[at].role == PAXOS_VOTER) return true;
+    }
+    return false;
+}
+
 /* Applies a JOINED reply. Returns NULL on success, otherwise the reason for the failure. */
 static const char *on_joined(struct node *n, struct bytes payload)
 {
@@ -55,6 +69,9 @@ static const char *on_joined(struct node *n, struct bytes payload)
                    (unsigned long long)w.cluster);
         return "the address belongs to another cluster";
     }
+    /* By joining, it would discard any restored rows, and never create its replicas. */
+    if (!n->identity.node && is_initial_voter(&w))
+        return "this is an initial node, so it needs an answer from another one among its --seeds";
     if (!colocation_adopt(n, w.rows)) return "--colocate differs from the cluster's rules";
     int error = n->identity.node ? 0 : restored_discard(n);
     if (error) return strerror(-error);
