@@ -432,8 +432,8 @@ struct node *node_new(struct io *io, const struct node_config *config, char *err
     bool may_participate = !n->identity.rolled_back && !address_must_wait(n);
     if (has_map && n->identity.bootstrapped && may_participate)
         node_start_participating(n, false);
-    else if (bootstrap_was_seeded(&n->identity) && may_participate)
-        bootstrap_finish(n);
+    else
+        bootstrap_if_ready(n);
     io->client = (struct io_client){loop_iterate, n};
     n->lifecycle.started = true;
     n->lifecycle.listening_at = io_now(io);

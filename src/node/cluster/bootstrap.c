@@ -1,6 +1,7 @@
 /* Establishes the node's identity at startup. The node bootstraps a new cluster, prepares to join
  * an existing one, or resumes as the member that its data directory records. */
 #include "node/cluster/cluster.h"
+#include "node/cluster/address.h"
 #include "node/cluster/restored.h"
 #include "base/assert.h"
 #include "base/hash.h"
@@ -128,8 +129,15 @@ void bootstrap_from_seeds(struct node *n, const struct wire_seed *plan)
                      id->node);
 }
 
-void bootstrap_finish(struct node *n)
+/* A group may have all its voters on nodes with wrong clocks, and its time never goes back. An
+ * initial node therefore waits until it has measured enough clocks. Of two, neither is a minority.
+ */
+void bootstrap_if_ready(struct node *n)
 {
+    const struct identity *id = &n->identity;
+    if (id->bootstrapped || !id->node_count || id->rolled_back || address_must_wait(n) ||
+        !rollback_records_durable(n) || (id->node_count > 2 && !n->clock.knows_good_clock))
+        return;
     n->identity.bootstrapped = true;
     if (!identity_save_or_stop(n)) return;
     node_log(n, LOG_LEVEL_INFO, "bootstrapped a cluster of %u nodes; this is node %u",

@@ -175,8 +175,8 @@ void ring_bootstrap(struct node *n);
  * plan->cluster is 0 on the node that creates the cluster. Stops the node if its options would give
  * a different cluster than the plan's. */
 void bootstrap_from_seeds(struct node *n, const struct wire_seed *plan);
-/* Records that this initial node is a confirmed member, and starts to participate. */
-void bootstrap_finish(struct node *n);
+/* Lets an initial node participate for the first time, once it may. */
+void bootstrap_if_ready(struct node *n);
 
 /* ---- cluster ids (cluster_id.c) ---- */
 uint64_t cluster_id_of_addresses(const struct identity *id); /* of a single node */
