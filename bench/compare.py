@@ -1,54 +1,89 @@
-"""Helpers for benchmarks that compare servers: options, the server classes of bench/run, and
-interleaved rounds of measurement.
-"""
+"""What the benchmarks add to the tests' harness: systems to compare, CPU time, and charts."""
 import argparse
-import atexit
+import collections
+import contextlib
 import glob
-import importlib.machinery
-import importlib.util
 import os
-import shutil
-import statistics
-import tempfile
+import signal
+import subprocess
+import sys
+import types
 
-loader = importlib.machinery.SourceFileLoader("run", os.path.join(os.path.dirname(os.path.abspath(__file__)), "run"))
-run = importlib.util.module_from_spec(importlib.util.spec_from_loader("run", loader))
-loader.exec_module(run)
+ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
+sys.path.append(os.path.join(ROOT, "tests", "real"))
+from harness import Env, free_ports, run, until
 
-
-def options_of(description, *more):
-    parser = argparse.ArgumentParser(description=description)
-    parser.add_argument("--synod", default=os.path.join(run.ROOT, "build", "synod"))
-    for name in more:
-        parser.add_argument(name)
-    return parser.parse_args()
+Cpu = collections.namedtuple("Cpu", "loop all")  # µs of the main thread, and of all threads
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # unwinds, and so stops the servers
 
 
-def folder():
-    created = tempfile.mkdtemp(prefix="synod-bench-")
-    atexit.register(shutil.rmtree, created, ignore_errors=True)
-    return created
+def parser_of(description):
+    parser = argparse.ArgumentParser(description=description, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--synod", default=os.path.join(ROOT, "build", "synod"), type=os.path.abspath)
+    return parser
 
 
-def started(*systems):
-    for system in systems:
-        atexit.register(system.stop)
-        system.start()
-    return systems
+@contextlib.contextmanager
+def environment(program):
+    """Yields a harness.Env for this synod. Its servers keep their data under TMPDIR."""
+    env = Env(types.SimpleNamespace(synod=os.path.abspath(program), long=False, seed=1, default_layout=False), "auto")
+    try:
+        yield env
+    finally:
+        env.close(keep=False)
 
 
-def cpu_us(pids):
-    total = 0
-    for path in (path for pid in pids for path in glob.glob(f"/proc/{pid}/task/*/schedstat")):
-        with open(path, encoding="ascii") as stat:
-            total += int(stat.read().split()[0])
-    return total / 1000
+def references(*options):
+    """Returns the programs that tools/references installs."""
+    return subprocess.check_output([os.path.join(ROOT, "tools", "references"), *options], text=True).strip().split(":")
 
 
-def row(name, systems, measure, rounds=3):
-    """Prints a table row: each system's median, then the ratio of the first system to the last."""
-    got = [statistics.median(each) for each in zip(*[[measure(s) for s in systems] for _ in range(rounds)])]
-    print("|", " | ".join([name, *(f"{g:,.0f}" if g > 99 else f"{g:.3g}" for g in got), f"{got[0] / got[-1]:.2f}"]), "|", flush=True)
+def cpu_of(server):
+    used = {}
+    for path in glob.glob(f"/proc/{server.process.pid}/task/*/schedstat"):
+        with contextlib.suppress(OSError), open(path, encoding="ascii") as stat:  # the thread may have ended
+            used[int(path.split("/")[4])] = int(stat.read().split()[0]) / 1e3
+    return Cpu(used[server.process.pid], sum(used.values()))
+
+
+class System:
+    """Running servers. Clients use `ports`, and wait for `wait` replicas after each write."""
+
+    def __init__(self, kind, servers, wait=0):
+        self.kind, self.servers, self.wait, self.port = kind, servers, wait, servers[0].port
+        self.ports = [self.port] if kind == "redis" else [server.port for server in servers]
+        self.pids = [server.process.pid for server in servers]
+
+    def cpu_us(self):
+        return sum(cpu_of(server).all for server in self.servers)
+
+
+def start_synod(env, nodes, *options, **layout):
+    """Starts a cluster with the default settings, except for `options` and harness.Cluster's `layout`."""
+    cluster = env.cluster(nodes=nodes, **{"groups": "auto", "log_mib": None} | layout)
+    for node in cluster.nodes:
+        node.extra = options
+    return System("synod", cluster.up(60).nodes)
+
+
+def start_redis(env, program, replicas=0):
+    """Every server syncs each write. A client waits for a majority, as in synod."""
+    options = "--appendonly", "yes", "--appendfsync", "always"
+    servers = [env.redis(*options, program=program)]
+    servers += [env.redis(*options, "--replicaof", *servers[0].address, program=program) for _ in range(replicas)]
+    until(60, "Redis has its replicas", lambda: servers[0].do("WAIT", replicas, 100) == replicas)
+    return System("redis", servers, (replicas + 1) // 2)
+
+
+def start_etcd(env, nodes):
+    ports, url = [free_ports(1) for _ in range(nodes)], "http://127.0.0.1:{}".format
+    members = ",".join(f"{port}={url(port + 10000)}" for port in ports)
+    servers = [env.spawn(f"etcd{port}", [
+        "etcd", "--name", port, "--data-dir", f"{env.dir}/etcd{port}", "--initial-cluster", members,
+        "--listen-client-urls", url(port), "--advertise-client-urls", url(port), "--listen-peer-urls", url(port + 10000),
+        "--initial-advertise-peer-urls", url(port + 10000), "--quota-backend-bytes", 8 << 30], port) for port in ports]
+    until(60, "etcd accepts a write", lambda: run(["etcdctl", "--endpoints", url(ports[0]), "put", "ready", "1"], check=True))
+    return System("etcd", servers)
 
 
 def write_chart(path, title, names, rows):

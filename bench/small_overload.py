@@ -18,11 +18,6 @@ SECONDS = 3
 LARGE = os.urandom(7 * MIB)
 
 
-def peak_bytes(node):
-    with open(f"/proc/{node.process.pid}/status", encoding="ascii") as status:
-        return int(status.read().split("VmHWM:")[1].split()[0]) * 1024
-
-
 def flood(node, request, reads, deadline):
     """Sends the request again and again until the deadline, or until the node disconnects."""
     def drain():
@@ -60,7 +55,7 @@ def overload(env, commands, clients=100, reads=True, nodes=1):
     for t in threads:
         t.join()
     until(60, "the node serves again", lambda: c.nodes[0].do("SET", "after", 1) == b"OK")
-    peaks = [peak_bytes(n) for n in c.nodes]
+    peaks = [n.peak_memory() for n in c.nodes]
     print("# peak MB:", *(f"{p / 1e6:.0f}" for p in peaks), flush=True)
     expect(max(peaks) <= 160e6, "a node exceeded 160 MB")
 

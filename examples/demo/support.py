@@ -1,14 +1,15 @@
-"""The demo's tools: output, waiting, background threads and a small Redis client.
+"""The demo's tools: output, waiting, background threads and a client that resends commands.
 
-The demo needs only Python's standard library. Every wait is for a state that lasts once it is
-reached, so a slow machine makes the demo slower but cannot make it fail.
+Every wait is for a state that lasts once it is reached, so a slow machine makes the demo slower but
+cannot make it fail.
 """
 import shutil
-import socket
 import sys
 import threading
 import time
 from pathlib import Path
+
+import redis
 
 EXAMPLES = Path(__file__).resolve().parent.parent
 HANG_S = 300  # Limits every wait. It detects hangs, not slowness.
@@ -105,30 +106,12 @@ class Error(str):
         return self.partition(" ")[0]
 
 
-def encode(command):
-    parts = [part if isinstance(part, bytes) else str(part).encode() for part in command]
-    return b"*%d\r\n" % len(parts) + b"".join([b"$%d\r\n%b\r\n" % (len(p), p) for p in parts])
-
-
-def read_reply(stream):
-    line = stream.readline()
-    if not line.endswith(b"\r\n"):
-        raise ConnectionError("the server closed the connection")
-    kind, rest = line[:1], line[1:-2]
-    if kind in b"$*" and rest == b"-1":
-        return None
-    if kind == b"$":
-        size = int(rest) + 2
-        data = stream.read(size)
-        if len(data) < size:
-            raise ConnectionError("the server closed the connection")
-        return data[:-2]
-    if kind == b"*":
-        return [read_reply(stream) for _ in range(int(rest))]
-    if kind == b":":
-        return int(rest)
-    check(kind in b"+-", f"the server does not speak the Redis protocol: it sent {line[:40]!r}")
-    return rest if kind == b"+" else Error(text(rest))
+def read_reply(connection):
+    try:
+        return connection.read_response()
+    except redis.ResponseError as error:  # redis-py removes the codes that it knows from the text
+        code = f"{error.status_code} " if error.status_code else ""
+        return Error(code + str(error).removeprefix(code))
 
 
 def as_dict(reply):
@@ -144,28 +127,30 @@ class Client:
 
     def __init__(self, addresses, first=0):
         self.addresses, self.index = addresses, first
-        self.socket = self.stream = None
+        self.connection = None
         self.resent = 0
         self.problem = ""  # The last connection failure or transient error.
 
     def connect(self):
         addresses = self.addresses()
-        self.socket = socket.create_connection(addresses[self.index % len(addresses)], HANG_S)
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.stream = self.socket.makefile("rb", 1 << 16)
+        host, port = addresses[self.index % len(addresses)]
+        self.connection = redis.Connection(host, port, protocol=2, socket_timeout=HANG_S,
+                                           socket_connect_timeout=HANG_S)
 
     def send(self, commands):
         """Sends a pipeline once. Returns fewer replies than commands if the connection fails."""
         replies = []
         try:
-            if not self.socket:
+            if not self.connection:
                 self.connect()
-            self.socket.sendall(b"".join(map(encode, commands)))
+            self.connection.send_packed_command(self.connection.pack_commands(commands))
             for _ in commands:
-                replies.append(read_reply(self.stream))
-        except OSError as error:
+                replies.append(read_reply(self.connection))
+        except redis.InvalidResponse as error:
+            raise Failure(f"the server does not speak the Redis protocol: {error}") from None
+        except (redis.ConnectionError, redis.TimeoutError) as error:
             self.problem = str(error)
-            self.socket = self.stream = None
+            self.connection = None
             self.index += 1
             time.sleep(0.02)
         return replies

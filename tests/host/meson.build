@@ -7,4 +7,3 @@ test('host/conn_on_threads', unit, args: 'test_conn.c', env: {'SYNOD_TEST_IO_THR
 test('host/test_dns.c', executable('unit_dns', 'test_dns.c', dependencies: [host_dep, cmocka],
   link_args: '-Wl,--wrap=getaddrinfo'),
   args: 'test_dns.c', kwargs: unit_test)
-executable('host_echo', '../../bench/host_echo.c', dependencies: host_dep, build_by_default: false)

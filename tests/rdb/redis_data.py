@@ -1,55 +1,27 @@
 """Test helpers: start a redis-server, fill it with every data type, and compare two databases."""
+import os
 import random
 import shutil
-import socket
-import subprocess
 import sys
-import tempfile
 import time
 
 import redis
 
-SKIP = 77
+sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "real"))
+import harness
+
 FUNCTION = "#!lua name=greetings\nredis.register_function('hello', function(keys, args) return 'hello ' .. args[1] end)"
 
 
-class Redis:
-    """A redis-server on a free loopback port, with a temporary directory in which SAVE writes
-    dump.rdb.
-    """
+class Redis(harness.Redis):
+    """A redis-server with a client of redis-py. Skips the whole test program if there is none."""
 
     def __init__(self, dump=None):
         if not shutil.which("redis-server"):
             print("redis-server is not installed")
-            sys.exit(SKIP)
-        self.directory = tempfile.TemporaryDirectory()
-        self.dump = f"{self.directory.name}/dump.rdb"
-        if dump:
-            shutil.copyfile(dump, self.dump)
-        with socket.socket() as probe:
-            probe.bind(("127.0.0.1", 0))
-            self.port = probe.getsockname()[1]
-        self.process = subprocess.Popen(
-            ["redis-server", "--port", str(self.port), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no",
-             "--enable-debug-command", "yes", "--dir", self.directory.name], stdout=subprocess.PIPE, text=True)
+            sys.exit(harness.SKIPPED)
+        super().__init__("--enable-debug-command", "yes", load=dump)
         self.client = redis.Redis(port=self.port, socket_timeout=60, protocol=2, retry=None)
-        for _ in range(400):
-            if self.process.poll() is not None:
-                raise AssertionError(f"redis-server exited:\n{self.process.stdout.read()[-2000:]}")
-            try:
-                self.client.ping()
-                return
-            except redis.RedisError:
-                time.sleep(0.025)
-        raise AssertionError("redis-server does not reply")
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
-        self.process.kill()
-        self.process.wait()
-        self.directory.cleanup()
 
 
 def noise(rng, size):

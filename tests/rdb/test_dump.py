@@ -10,17 +10,14 @@ import threading
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from redis_data import Redis, describe, differences, fill
-
-
-def encode(*args):
-    return b"*%d\r\n" % len(args) + b"".join(b"$%d\r\n%s\r\n" % (len(w), w) for w in args)
+from harness import encode
 
 
 def execute(drive, requests, count):
     """Sends the two batches in `requests`. Prints errors from the first. Returns the `count`
     replies to the second, each a bulk string or None.
     """
-    mark = encode(b"SET", b"mark", b"=mark=") + encode(b"GET", b"mark")
+    mark = encode(["SET", "mark", "=mark="]) + encode(["GET", "mark"])
     with subprocess.Popen([drive], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
         writer = threading.Thread(target=lambda: (process.stdin.write(requests[0] + mark + requests[1]), process.stdin.close()))
         writer.start()
@@ -42,9 +39,9 @@ def fields_that_expire(to_commands, drive, path):
     redis-server may not support it.
     """
     far = 4 * 10**12
-    commands = encode(b"HSET", b"h", *(w for i in range(3) for w in (b"f%d" % i, b"v%d" % i)))
-    commands += b"".join(encode(b"HPEXPIREAT", b"h", b"%d" % (far + 10 * i), b"FIELDS", b"1", b"f%d" % i) for i in (2, 1))
-    dump, = execute(drive, (commands, encode(b"DUMP", b"h")), 1)
+    commands = encode(["HSET", "h", "f0", "v0", "f1", "v1", "f2", "v2"])
+    commands += b"".join(encode(["HPEXPIREAT", "h", far + 10 * i, "FIELDS", 1, f"f{i}"]) for i in (2, 1))
+    dump, = execute(drive, (commands, encode(["DUMP", "h"])), 1)
     with open(path, "wb") as f:
         f.write(b"REDIS0012" + dump[:1] + b"\x01h" + dump[1:-10] + b"\xff" + bytes(8))
     back = subprocess.run([to_commands, path], capture_output=True, check=True).stdout
@@ -60,7 +57,7 @@ def main(to_commands, drive):
         commands = subprocess.run([to_commands, "--exact", source.dump], capture_output=True, check=True).stdout
         there = describe(source.client)
         functions = there.pop("functions")
-        dumps = execute(drive, (commands, b"".join(encode(b"DUMP", key) for key in there)), len(there))
+        dumps = execute(drive, (commands, b"".join(encode(["DUMP", key]) for key in there)), len(there))
         for (key, about), dump in zip(there.items(), dumps):
             if dump:  # a missing key shows up in the comparison below
                 target.client.restore(key, max(about[1], 0), dump, absttl=about[1] > 0)
@@ -68,7 +65,7 @@ def main(to_commands, drive):
         if results:
             raise AssertionError("the databases differ:\n" + "\n".join(results))
         print(f"{len(there)} keys are the same")
-        fields_that_expire(to_commands, drive, f"{source.directory.name}/fields.rdb")
+        fields_that_expire(to_commands, drive, f"{source.dir}/fields.rdb")
 
 
 main(*sys.argv[1:])

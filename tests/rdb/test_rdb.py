@@ -12,11 +12,7 @@ import sys
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from module_data import BAD_CBOR, GERMAN, JSON, OWN, SHOP, items, length, module_id, string
 from redis_data import Redis, describe, differences, fill
-
-
-def expect(good, *what):
-    if not good:
-        raise AssertionError(" ".join(str(w) for w in what))
+from harness import encode, expect
 
 
 def to_commands(tool, dump):
@@ -28,7 +24,7 @@ def to_commands(tool, dump):
 def feed(server, commands):
     """Sends all commands in one write and checks that no reply is an error."""
     with socket.create_connection(("127.0.0.1", server.port), timeout=60) as s, s.makefile("rb") as f:
-        s.sendall(commands + b"*2\r\n$4\r\nECHO\r\n$5\r\n=end=\r\n")
+        s.sendall(commands + encode(["ECHO", "=end="]))
         while (line := f.readline()) != b"=end=\r\n":
             expect(line, "the server closed the connection early")
             expect(line[:1] != b"-", "a command was rejected:", line)
@@ -144,7 +140,7 @@ def check_handmade_dump(tool, directory, head, rows, before=b""):
     body = head + before + b"".join(bytes([kind]) + string(key) + value for key, (kind, value, _) in rows.items()) + b"\xff"
     with open(path, "wb") as f:
         f.write(body + (bytes(8) if head[5:] >= b"0005" or head[:1] == b"V" else b""))
-    expected = b"".join(b"*%d\r\n" % len(c) + b"".join(b"$%d\r\n%s\r\n" % (len(w), w) for w in c) for *_, output in rows.values() for c in output)
+    expected = b"".join(encode(c) for *_, output in rows.values() for c in output)
     output = to_commands(tool, path)
     expect(output == expected, "the handmade dump decoded to", output, "instead of", expected)
     if rows is not OLD:
@@ -172,15 +168,15 @@ def main(tool):
             source.client.delete(key)
         source.client.save()
         print(subprocess.run([tool, "--corrupt", source.dump], capture_output=True, check=True, text=True).stdout.strip())
-        check_handmade_dump(tool, source.directory.name, b"REDIS0003", OLD)
-        check_handmade_dump(tool, source.directory.name, b"REDIS0013", NEW, MODULE)
-        check_handmade_dump(tool, source.directory.name, b"VALKEY080", VALKEY)
-        check_handmade_dump(tool, source.directory.name, b"REDIS0014", JSON)
-        check_handmade_dump(tool, source.directory.name, b"REDIS0015", COMPACT, TEMPLATES)
+        check_handmade_dump(tool, source.dir, b"REDIS0003", OLD)
+        check_handmade_dump(tool, source.dir, b"REDIS0013", NEW, MODULE)
+        check_handmade_dump(tool, source.dir, b"VALKEY080", VALKEY)
+        check_handmade_dump(tool, source.dir, b"REDIS0014", JSON)
+        check_handmade_dump(tool, source.dir, b"REDIS0015", COMPACT, TEMPLATES)
         expired = b"".join(b"\xfc" + struct.pack("<Q", 1) + bytes([kind]) + string(b"expired") + value for kind, value, _ in OLD.values())
-        check_handmade_dump(tool, source.directory.name, b"REDIS0003", OLD, expired)
-        check_bad_compact_hashes(tool, f"{source.directory.name}/bad.rdb")
-        check_indexes(tool, f"{source.directory.name}/indexes.rdb")
+        check_handmade_dump(tool, source.dir, b"REDIS0003", OLD, expired)
+        check_bad_compact_hashes(tool, f"{source.dir}/bad.rdb")
+        check_indexes(tool, f"{source.dir}/indexes.rdb")
 
 
 main(sys.argv[1])

@@ -15,6 +15,9 @@ import sys
 import tempfile
 import time
 
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
+from harness import Redis
+
 SYNOD, SAMPLE = sys.argv[1], sys.argv[2]
 SKIP = 77
 failed = False
@@ -35,12 +38,6 @@ def synod(*args, timeout=60):
 def demo(*args):
     program = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../examples/demo/demo.py")
     return subprocess.run([sys.executable, program, *args], capture_output=True, text=True, timeout=60, check=False)
-
-
-def free_port():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
 
 
 def redis(port, *args):
@@ -155,20 +152,10 @@ def main():
     check_without_a_server()
     if not shutil.which("redis-server") or not shutil.which("redis-cli"):
         return 1 if failed else SKIP
-    port = free_port()
-    with tempfile.TemporaryDirectory() as directory:
-        server = subprocess.Popen(["redis-server", "--port", str(port), "--bind", "127.0.0.1", "--save", "", "--dir", directory],
-                                  stdout=subprocess.DEVNULL)
-        try:
-            end = time.monotonic() + 20
-            while redis(port, "ping") != "PONG" and time.monotonic() < end:
-                time.sleep(0.02)
-            check_lost_connections(port, server.pid)
-            check_package_parser(port)
-            check_against_redis(port)
-        finally:
-            server.kill()
-            server.wait()
+    with Redis() as server:
+        check_lost_connections(server.port, server.process.pid)
+        check_package_parser(server.port)
+        check_against_redis(server.port)
     return 1 if failed else 0
 
 

@@ -10,7 +10,7 @@ import threading
 import time
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import Conn, Err, Load, expect, free_ports, main, outcome, run, scenario, until
+from harness import Conn, Err, Load, encode, expect, free_ports, main, outcome, run, scenario, until
 
 LEASE = 0.4  # the leader lease in seconds, as in node_config
 
@@ -132,7 +132,7 @@ def a_paused_leader_never_serves_stale_reads(env):
             asleep.do("PING")
             leader.pause()
             try:
-                asleep.raw(b"".join(b"*2\r\n$3\r\nGET\r\n$%d\r\n%s\r\n" % (len(k), k.encode()) for k in mine * 4))
+                asleep.raw(b"".join(encode(("GET", k)) for k in mine * 4))
                 for k in mine:
                     until_done(b, "SET", k, f"new{i}")
                 time.sleep(3 * LEASE)

@@ -35,7 +35,7 @@ def keyspace_events_match_redis(env):
     tool("redis-server")
     servers = [references.Server(program) for program in references.programs()]
     for server in servers:
-        env.cleanup(server.stop)
+        env.cleanup(server.close)
     usable = [server for server in servers if server.is_reference or server.release == (7, 0)]
     if not usable:
         raise Skip("the comparison needs Redis 7.0 or 8.8")

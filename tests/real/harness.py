@@ -1,5 +1,5 @@
-"""The harness for tests with real processes: scenarios, nodes, clusters, a minimal RESP client and
-a write load.
+"""The harness for tests and benchmarks with real processes: scenarios, processes, ports, clusters, a
+minimal RESP client and a write load.
 
 A scenario is a function whose name is a sentence. It runs once per I/O backend, with a time limit
 and its own directory, and prints one line: "ok name (backend)", "not ok name (backend)" or "skip
@@ -196,6 +196,24 @@ def encode(args):
     return b"".join(out)
 
 
+def encode_reply(value):
+    """Encodes a reply for a server that a test imitates. True stands for +OK."""
+    match value:
+        case None:
+            return b"$-1\r\n"
+        case True:
+            return b"+OK\r\n"
+        case Err():
+            return b"-%s\r\n" % value.encode()
+        case int():
+            return b":%d\r\n" % value
+        case dict():
+            return encode_reply([part for pair in value.items() for part in pair])
+        case list():
+            return b"*%d\r\n" % len(value) + b"".join(map(encode_reply, value))
+    return encode([value]).removeprefix(b"*1\r\n")
+
+
 NOT_DONE = ("TRYAGAIN", "CLUSTERDOWN", "OOM", "MOVED", "ERR", "WRONGTYPE", "READONLY")
 
 
@@ -208,53 +226,38 @@ def outcome(reply):
     return "unknown" if isinstance(reply, BaseException) else "done"
 
 
-# ---- nodes ----
+# ---- processes ----
 
 def die_with_parent():
     LIBC.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
 
 
-def seed_args(nodes):
-    return ["--seeds", ",".join(n.peer for n in nodes)]
+class Process:
+    """A program in the background, and its output. A server also has an address."""
+    host, process = "127.0.0.1", None
 
+    def __init__(self, log_path, port=None):
+        self.log_path, self.port = log_path, port
 
-def join_args(peer):
-    return ["--seeds", peer, "--bootstrap", "no"]
+    def __str__(self):
+        return os.path.basename(self.log_path).removesuffix(".log")
 
+    def launch(self, command, **options):
+        expect(not self.alive(), f"{self} is already running")
+        with open(self.log_path, "ab") as log:
+            self.process = subprocess.Popen([*map(str, command)], stdout=log, stderr=log, stdin=subprocess.DEVNULL,
+                                            preexec_fn=die_with_parent, **options)
+        return self
 
-class Node:
-    """One `synod server` process, its directory, and its output."""
-
-    def __init__(self, cluster, number, address, peer):
-        self.cluster, self.number = cluster, number
-        self.host, self.port = address
-        self.peer = peer
-        self.dir = os.path.join(cluster.dir, f"node{number}")
-        self.log_path = os.path.join(cluster.dir, f"node{number}.log")
-        self.id = number  # a node that joins later gets its id in Cluster.joined
-        self.process = None
-        self.prefix = []  # wrapper command, such as ip netns exec ...
-        self.start_args = None  # bootstrap or join arguments; None means the cluster's bootstrap arguments
-        self.extra = []
-        self.cores = cluster.cores
+    def await_reply(self, seconds=60):
+        """Waits until the server answers PING. Fails at once if it exits."""
+        until(seconds, f"{self} answers", lambda: not self.alive() or self.do("PING") == b"PONG", pause=0.02)
+        expect(self.alive(), f"{self} exited: {self.log_text()[-1500:]}")
+        return self
 
     @property
     def address(self):
         return (self.host, self.port)
-
-    def command(self, extra=()):
-        how = self.cluster.bootstrap_args if self.start_args is None else self.start_args
-        how = [*how, "--cores", str(self.cores), "--memory", str(256 * self.cores)] if self.cores > 1 else how
-        return [*self.prefix, self.cluster.synod, "server", "--data", self.dir, "--listen", f"{self.host}:{self.port}",
-                "--peer", self.peer, *how, *self.cluster.security_args, "--io", self.cluster.io, "--wal-segment-size", str(self.cluster.log_mib), *self.extra, *extra]
-
-    def start(self, *extra):
-        expect(not self.alive(), f"node {self.number} is already running")
-        with open(self.log_path, "ab") as log:
-            self.process = subprocess.Popen(self.command(extra), stdout=log, stderr=log, stdin=subprocess.DEVNULL,
-                                            preexec_fn=die_with_parent)
-        self.cluster.processes.append(self.process)
-        return self
 
     def alive(self):
         return self.process is not None and self.process.poll() is None
@@ -264,13 +267,14 @@ class Node:
 
     def kill(self):
         """Sends SIGKILL and waits for the process to exit."""
-        self.process.kill()
-        self.process.wait()
+        if self.process:
+            self.process.kill()
+            self.process.wait()
 
     def pause(self):
         """Returns when all threads have stopped. The signal alone lets each finish its system call."""
         self.signal(signal.SIGSTOP)
-        until(60, f"node {self.number} stops", pause=0.001,
+        until(60, f"{self} stops", pause=0.001,
               check=lambda: not self.alive() or os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WNOHANG | os.WNOWAIT))
 
     def resume(self):
@@ -281,7 +285,7 @@ class Node:
         try:
             return self.process.wait(seconds)
         except subprocess.TimeoutExpired:
-            raise WaitTimeout(f"node {self.number} is still running after {seconds} s; log: {self.log_text()[-400:]}") from None
+            raise WaitTimeout(f"{self} is still running after {seconds} s; log: {self.log_text()[-400:]}") from None
 
     def log_text(self):
         try:
@@ -297,6 +301,81 @@ class Node:
         with self.conn(timeout) as c:
             return c.do(*args)
 
+    def memory(self):
+        """Returns the resident memory of the process in bytes."""
+        with open(f"/proc/{self.process.pid}/statm", encoding="ascii") as f:
+            return int(f.read().split()[1]) * os.sysconf("SC_PAGESIZE")
+
+    def peak_memory(self):
+        """Returns the highest resident memory of the process in bytes."""
+        with open(f"/proc/{self.process.pid}/status", encoding="ascii") as status:
+            return int(status.read().split("VmHWM:")[1].split()[0]) * 1024
+
+
+class Redis(Process):
+    """A running Redis or Valkey, with a temporary directory in which SAVE writes the file `dump`.
+    It starts from a copy of the file `load`. `Env.redis` stops it with the scenario.
+    """
+
+    def __init__(self, *options, program="redis-server", load=None):
+        if not shutil.which(program):
+            raise Skip(f"{program} is not installed (tools/deps --ci)")
+        self.dir = tempfile.mkdtemp(prefix="synod-redis-")
+        super().__init__(f"{self.dir}/{os.path.basename(program)}.log", free_ports(1))
+        self.dump = f"{self.dir}/dump.rdb"
+        if load:
+            shutil.copyfile(load, self.dump)
+        self.launch([program, "--port", self.port, "--bind", self.host, "--dir", self.dir, "--save", "", *options]).await_reply()
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.close()
+
+    def close(self):
+        self.kill()
+        shutil.rmtree(self.dir, ignore_errors=True)
+
+
+def seed_args(nodes):
+    return ["--seeds", ",".join(n.peer for n in nodes)]
+
+
+def join_args(peer):
+    return ["--seeds", peer, "--bootstrap", "no"]
+
+
+class Node(Process):
+    """One `synod server` process, its directory, and its output."""
+
+    def __init__(self, cluster, number, address, peer):
+        self.cluster, self.number = cluster, number
+        self.host, self.port = address
+        self.peer = peer
+        self.dir = os.path.join(cluster.dir, f"node{number}")
+        self.log_path = os.path.join(cluster.dir, f"node{number}.log")
+        self.id = number  # a node that joins later gets its id in Cluster.joined
+        self.prefix = []  # wrapper command, such as ip netns exec ...
+        self.start_args = None  # bootstrap or join arguments; None means the cluster's bootstrap arguments
+        self.extra = []
+        self.cores = cluster.cores
+
+    def __str__(self):
+        return f"node {self.number}"
+
+    def command(self, extra=()):
+        how = self.cluster.bootstrap_args if self.start_args is None else self.start_args
+        how = [*how, "--cores", str(self.cores), "--memory", str(256 * self.cores)] if self.cores > 1 else how
+        segment = ["--wal-segment-size", str(self.cluster.log_mib)] if self.cluster.log_mib else []
+        return [*self.prefix, self.cluster.synod, "server", "--data", self.dir, "--listen", f"{self.host}:{self.port}",
+                "--peer", self.peer, *how, *self.cluster.security_args, "--io", self.cluster.io, *segment, *self.extra, *extra]
+
+    def start(self, *extra):
+        self.launch(self.command(extra))
+        self.cluster.processes.append(self.process)
+        return self
+
     def topology(self, *args):
         with self.conn() as c:
             return c.topology(*args)
@@ -308,11 +387,6 @@ class Node:
         """Returns the rows of SYNOD STATUS that describe this host's nodes."""
         address = f"{self.host}:{self.port}"
         return [n for n in self.status()["nodes"] if n.get("lane", n)["address"] == address]
-
-    def memory(self):
-        """Returns the resident memory of the process in bytes."""
-        with open(f"/proc/{self.process.pid}/statm", encoding="ascii") as f:
-            return int(f.read().split()[1]) * os.sysconf("SC_PAGESIZE")
 
     def digests(self):
         """Returns {group: (position, digest, keys)} for this node's replicas."""
@@ -362,8 +436,8 @@ class Cluster:
     def __init__(self, env, nodes=3, groups=16, directory=None, addresses=None, spares=0, replicas=None, log_mib=16, cores=1):
         """`groups` is a number or "auto". The option --default-layout replaces it with "auto".
         `spares` is the number of addresses reserved for nodes that join later (see newcomer).
-        `log_mib` is the WAL segment size: a node writes and reads a whole segment at startup, and
-        one command may write three quarters of a segment. With `cores`, each Node is a host of lanes.
+        `log_mib` is the WAL segment size, or None for the default: a node writes and reads a whole
+        segment at startup, and one command may write three quarters of a segment. With `cores`, each Node is a host of lanes.
         """
         groups = "auto" if env.options.default_layout else groups
         self.synod, self.io, self.groups, self.log_mib = env.synod, env.io, groups, log_mib
@@ -803,6 +877,17 @@ class Env:
 
     def cluster(self, **kwargs):
         return Cluster(self, **kwargs)
+
+    def redis(self, *options, **kwargs):
+        server = Redis(*options, **kwargs)
+        self.cleanup(server.close)
+        return server
+
+    def spawn(self, name, command, port=None, **options):
+        """Runs a program until the scenario ends."""
+        program = Process(os.path.join(self.dir, f"{name}.log"), port)
+        self.cleanup(program.kill)
+        return program.launch(command, **options)
 
     def scale(self, short, long):
         return long if self.long else short

@@ -108,8 +108,7 @@ def a_node_stays_within_its_memory_budget(env):
 
 def peak(node):
     """Returns the node's peak resident memory in MiB."""
-    with open(f"/proc/{node.process.pid}/status", encoding="ascii") as status:
-        return int(status.read().split("VmHWM:")[1].split()[0]) // 1024
+    return node.peak_memory() >> 20
 
 
 @scenario(backends=("epoll",), limit=240, tag="slow")

@@ -11,15 +11,13 @@ import subprocess
 import sys
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import Conn, Err, Skip, die_with_parent, encode, expect, free_ports, main, refused, scenario, until
+from harness import Conn, Err, Skip, encode, expect, free_ports, main, refused, scenario, until
 
 DEBIAN_FILE = "/etc/redis/redis.conf"
 
 
 def start(env, port, *args):
-    process = subprocess.Popen([env.synod, "server", *args, "--port", str(port), "--io", env.io, "--wal-segment-size", "8mb"],
-                               stdout=subprocess.DEVNULL, stdin=subprocess.DEVNULL, stderr=subprocess.DEVNULL, preexec_fn=die_with_parent)
-    env.cleanup(lambda: (process.kill(), process.wait()))
+    process = env.spawn("server", [env.synod, "server", *args, "--port", port, "--io", env.io, "--wal-segment-size", "8mb"]).process
     return process, until(30, "the server listens", lambda: Conn(("127.0.0.1", port)))
 
 
@@ -109,10 +107,8 @@ def a_new_node_does_not_hide_the_data_of_redis(env):
     expect(not os.path.exists(f"{env.dir}/synod-data"))
     seeds = [env.synod, "server", conf, "--seeds", "127.0.0.1", "--wal-segment-size", "8"]
     refused(seeds, "synod import")  # it could create an empty cluster
-    with open(f"{env.dir}/log", "wb") as log:
-        process = subprocess.Popen([*seeds, "--bootstrap", "no"], stdout=log, stderr=log)
-    env.cleanup(lambda: (process.kill(), process.wait()))
-    until(30, "a node that can only join starts", lambda: "waiting for a cluster" in read(f"{env.dir}/log"))
+    node = env.spawn("joiner", [*seeds, "--bootstrap", "no"])
+    until(30, "a node that can only join starts", lambda: "waiting for a cluster" in node.log_text())
 
 
 if __name__ == "__main__":

@@ -13,10 +13,10 @@ import subprocess
 import threading
 import time
 
-from harness import Skip, die_with_parent, expect, free_ports, until
+from harness import Process, Skip, expect, free_ports, until
 
 
-class S3Server:
+class S3Server(Process):
     """A running server on loopback with the empty bucket "backups". It stops with the scenario.
 
     `variables` has the AWS variables for its clients, and `target` is a backup target.
@@ -29,13 +29,12 @@ class S3Server:
             raise Skip(f"{self.program} is not on the PATH; run `make test JOB=backup`")
         self.dir = os.path.join(env.dir, self.program)
         os.makedirs(os.path.join(self.dir, "data"))
-        self.port = free_ports(4)
+        super().__init__(os.path.join(self.dir, "log"), free_ports(4))
         self.endpoint = f"http://127.0.0.1:{self.port}"
         self.target = "s3://backups/synod"
         self.variables = {"AWS_ACCESS_KEY_ID": self.access_key, "AWS_SECRET_ACCESS_KEY": self.secret_key,
                           "AWS_ENDPOINT_URL_S3": self.endpoint, "AWS_REGION": "us-east-1", "AWS_SESSION_TOKEN": "",
                           "no_proxy": "127.0.0.1"}
-        self.process = None
         env.cleanup(self.kill)
         self.start()
 
@@ -44,19 +43,12 @@ class S3Server:
 
     def start(self):
         """Starts the server, and waits until it stores objects."""
-        with open(os.path.join(self.dir, "log"), "ab") as log:
-            self.process = subprocess.Popen(self.command(), stdout=log, stderr=log, stdin=subprocess.DEVNULL, cwd=self.dir,
-                                            preexec_fn=die_with_parent)
+        self.launch(self.command(), cwd=self.dir)
 
         def ready():
             expect(self.process.poll() is None, f"{self.program} has exited")
             return self.request("PUT", "/backups") in (200, 409) and self.request("PUT", "/backups/ready", b"x" * 10000) == 200
         until(120, f"{self.program} is ready", ready, pause=0.2)
-
-    def kill(self):
-        if self.process:
-            self.process.kill()
-            self.process.wait()
 
     def restart(self):
         self.kill()

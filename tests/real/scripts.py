@@ -6,15 +6,12 @@ and back.
 Usage: scripts.py SYNOD [--long]
 """
 import os
-import shutil
-import subprocess
 import sys
-import tempfile
 import threading
 import time
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import Err, Skip, expect, free_ports, main, scenario, until
+from harness import Err, Skip, expect, main, scenario, until
 from programs import redis_py
 
 TRANSFER = """
@@ -115,34 +112,15 @@ def endless_scripts_are_aborted_and_delay_other_clients_only_briefly(env):
 
 @scenario(limit=60, backends=("epoll",))
 def libraries_move_to_redis_and_back(env):
-    if not shutil.which("redis-server"):
-        raise Skip("redis-server is not installed (tools/deps --ci)")
-    c = env.cluster(nodes=1, groups=2).up()
-    port = free_ports(1)
-    with tempfile.TemporaryDirectory() as directory:
-        server = subprocess.Popen(["redis-server", "--port", str(port), "--save", "", "--dir", directory], stdout=subprocess.DEVNULL)
-        try:
-            r = client_of(type("At", (), {"address": ("127.0.0.1", port)}))
-            r.connection_pool.connection_kwargs["decode_responses"] = False
-            until(10, "redis-server replies", lambda: answers(r))
-            code = b"#!lua name=lib\nredis.register_function('f', function() return '" + b"x" * 5000 + b"' end)"
-            expect(c.nodes[0].do("FUNCTION", "LOAD", code) == b"lib")
-            expect(r.execute_command("FUNCTION", "RESTORE", c.nodes[0].do("FUNCTION", "DUMP")) == b"OK")
-            expect(len(r.execute_command("FCALL", "f", 0)) == 5000)
-            theirs = r.execute_command("FUNCTION", "DUMP")
-            expect(len(theirs) < 1000, "redis-server's dump is not compressed")
-            expect(c.nodes[0].do("FUNCTION", "RESTORE", theirs, "FLUSH") == b"OK")
-            expect(len(c.nodes[0].do("FCALL", "f", 0)) == 5000)
-        finally:
-            server.terminate()
-            server.wait()
-
-
-def answers(r):
-    try:
-        return r.ping()
-    except Exception:
-        return False
+    redis, node = env.redis(), env.cluster(nodes=1, groups=2).up().any()
+    code = b"#!lua name=lib\nredis.register_function('f', function() return '" + b"x" * 5000 + b"' end)"
+    expect(node.do("FUNCTION", "LOAD", code) == b"lib")
+    expect(redis.do("FUNCTION", "RESTORE", node.do("FUNCTION", "DUMP")) == b"OK")
+    expect(len(redis.do("FCALL", "f", 0)) == 5000)
+    theirs = redis.do("FUNCTION", "DUMP")
+    expect(len(theirs) < 1000, "redis-server's dump is not compressed")
+    expect(node.do("FUNCTION", "RESTORE", theirs, "FLUSH") == b"OK")
+    expect(len(node.do("FCALL", "f", 0)) == 5000)
 
 
 @scenario(backends=("epoll",), real_timers=True)

@@ -10,11 +10,9 @@ import functools
 import os
 import pathlib
 import shutil
-import signal
 import ssl
-import subprocess
 
-from harness import Conn, Err, Skip, die_with_parent, expect, free_ports, run, scenario, until
+from harness import Conn, Err, Process, Skip, expect, free_ports, run, scenario, until
 
 REDIS_7, REDIS_8, VALKEY = "redis-7.0", "redis-8.8", "valkey-9.1"
 KINDS = (REDIS_7, REDIS_8, VALKEY)
@@ -58,17 +56,17 @@ def info(conn, section):
     return dict(line.split(":", 1) for line in text.decode().splitlines() if ":" in line)
 
 
-class Server:
+class Server(Process):
     """A running server that keeps no data on disk. `settings` are lines of its configuration file.
     With an `authority` (authority.py), its only port uses TLS, and clients need no certificate.
     """
 
     def __init__(self, env, kind, *settings, password=None, authority=None, sentinel=False):
         self.kind, self.password, self.authority = kind, password, authority
-        self.host, self.port = "127.0.0.1", free_ports(1)
-        self.dir = pathlib.Path(env.dir, f"source{self.port}")
+        port = free_ports(1)
+        self.dir = pathlib.Path(env.dir, f"source{port}")
+        super().__init__(self.dir / "log", port)
         self.command = [program(kind), str(self.dir / "conf"), *(["--sentinel"] if sentinel else [])]
-        self.process = None
         self.dir.mkdir()
         lines = [f"bind {self.host}", f"dir {self.dir}", *self._security()]
         if not sentinel:
@@ -87,30 +85,11 @@ class Server:
                 f"tls-ca-cert-file {self.authority.dir}/ca.crt", "tls-replication yes", "tls-cluster yes"]
 
     @property
-    def address(self):
-        return (self.host, self.port)
-
-    @property
     def url(self):
         return f"redis{'s' if self.authority else ''}://{f':{self.password}@' if self.password else ''}{self.host}:{self.port}"
 
     def start(self):
-        with open(self.dir / "log", "ab") as log:
-            self.process = subprocess.Popen(self.command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, preexec_fn=die_with_parent)
-        until(30, f"{self.kind} starts", lambda: not self.alive() or self.do("PING") == b"PONG", pause=0.02)
-        expect(self.alive(), f"{self.kind} exited: {self.log_text()[-400:]}")
-        return self
-
-    def alive(self):
-        return self.process is not None and self.process.poll() is None
-
-    def kill(self):
-        if self.alive():
-            self.process.send_signal(signal.SIGKILL)
-            self.process.wait()
-
-    def log_text(self):
-        return (self.dir / "log").read_text(errors="replace")
+        return self.launch(self.command).await_reply()
 
     def conn(self, timeout=30):
         c = Conn(self.address, timeout, tls=self.authority and ssl.create_default_context(cafile=self.authority.dir / "ca.crt"))
@@ -119,8 +98,7 @@ class Server:
         return c
 
     def do(self, *args):
-        with self.conn() as c:
-            return c.do(*args)
+        return super().do(*args, timeout=30)
 
     def info(self, section):
         with self.conn() as c:

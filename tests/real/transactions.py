@@ -5,49 +5,18 @@ die.
 Usage: transactions.py SYNOD [--long]
 """
 import random
-import signal
-import subprocess
 import sys
-import tempfile
 import threading
 import time
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 import redis
-from harness import Conn, Err, die_with_parent, expect, free_ports, main, run, scenario, until
-from programs import redis_py, tool
+from harness import Err, expect, main, run, scenario, until
+from programs import redis_py
 
 TAGGED = [f"{{t}}k{i}" for i in range(4)]
 SHOWN = 12  # number of steps to print after a mismatch
 FAR = 4102444800000  # a Unix time in the year 2100, in ms
-
-
-class Peer:
-    """A redis-server to compare with."""
-
-    def __init__(self, env):
-        tool("redis-server")
-        self.port = free_ports(1)
-        self.directory = tempfile.TemporaryDirectory(prefix="synod-real-")
-        self.process = subprocess.Popen(["redis-server", "--port", str(self.port), "--bind", "127.0.0.1", "--save", "", "--dir", self.directory.name],
-                                        stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, preexec_fn=die_with_parent)
-        env.cleanup(self.stop)
-        until(10, "redis-server replies", self.answers)
-
-    def answers(self):
-        try:
-            with self.conn() as k:
-                return k.do("PING") == b"PONG"
-        except OSError:
-            return False
-
-    def conn(self):
-        return Conn(("127.0.0.1", self.port))
-
-    def stop(self):
-        self.process.send_signal(signal.SIGKILL)
-        self.process.wait()
-        self.directory.cleanup()
 
 
 def random_command(rng, keys):
@@ -115,7 +84,7 @@ def dialogue(env, peer, c, seed, steps, keys, coarse):
 
 
 def dialogues(env, keys_of, coarse):
-    peer, c = Peer(env), env.cluster().up()
+    peer, c = env.redis(), env.cluster().up()
     steps, keys = env.scale(4000, 40000), keys_of(c)
     nil = sum(dialogue(env, peer, c, seed, steps // 3, keys, coarse) for seed in range(3))
     print(f"# {steps} steps on two connections; EXEC was nil {nil} times when Redis's was not", flush=True)
@@ -154,7 +123,7 @@ def random_database_command(rng, keys):
 
 @scenario(limit=120, backends=("epoll",), tag="slow")
 def numbered_databases_behave_as_in_redis(env):
-    peer, c = Peer(env), env.cluster(groups=4).up()
+    peer, c = env.redis(), env.cluster(groups=4).up()
     rng, keys, history = env.rng, spread(c, 2) + TAGGED[:2], []
     pairs = [(peer.conn(), n.conn()) for n in c.nodes]
     for _ in range(env.scale(1500, 20000)):
@@ -172,7 +141,7 @@ def numbered_databases_behave_as_in_redis(env):
 
 @scenario(limit=60)
 def large_and_expired_values_move_between_groups_with_their_ttl(env):
-    peer, c = Peer(env), env.cluster().up()
+    peer, c = env.redis(), env.cluster().up()
     a, b, d, expired = spread(c)
     sides = [peer.conn(), c.nodes[0].conn()]
 

@@ -1,4 +1,4 @@
-"""The real servers that synod is compared with, and a minimal RESP client for them.
+"""The real servers that synod is compared with, and a client that keeps the types of their replies.
 
 Redis 8.8 is the reference, and Valkey 9.1 is the reference for its own additions. The tests use
 redis-server and valkey-server from the PATH, and the servers that `make test JOB=compat` has installed in
@@ -10,8 +10,10 @@ import re
 import shutil
 import socket
 import subprocess
-import tempfile
-import time
+import sys
+
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "real"))
+from harness import Redis, encode
 
 SKIP = 77  # The exit status of a skipped test.
 MARK = b"mark"  # A channel whose messages separate the events of one command from the next.
@@ -56,10 +58,6 @@ def read_reply(f):
     if kind == b"(":
         return ("big", rest)
     raise ValueError(f"unknown RESP type {kind!r}")
-
-
-def encode(args):
-    return b"*%d\r\n" % len(args) + b"".join(b"$%d\r\n%s\r\n" % (len(a), a) for a in args)
 
 
 class Peer:
@@ -107,7 +105,7 @@ class Connection(Peer):
         return reply, list(iter(lambda: self.subscriber.reply()[2:], [MARK, b"end"])), executed != []
 
 
-class Server:
+class Server(Redis):
     """A private Redis or Valkey without persistence, on a free loopback port."""
 
     def __init__(self, program):
@@ -115,28 +113,10 @@ class Server:
         self.is_valkey = output.startswith("Valkey")
         self.release = tuple(int(n) for n in re.search(r"v=(\d+)\.(\d+)", output).groups())
         self.is_reference = not self.is_valkey and self.release == (8, 8)
-        with socket.socket() as probe:
-            probe.bind(("127.0.0.1", 0))
-            self.port = probe.getsockname()[1]
-        self.directory = tempfile.TemporaryDirectory()
-        # A high hz makes blocking commands time out promptly.
-        self.process = subprocess.Popen(
-            [program, "--port", str(self.port), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--hz", "100",
-             "--dir", self.directory.name],
-            stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-        self.wait()
+        super().__init__("--hz", "100", program=program)  # Blocking commands then time out promptly.
 
     def __str__(self):
         return f"{'Valkey' if self.is_valkey else 'Redis'} {self.release[0]}.{self.release[1]}"
-
-    def wait(self):
-        for _ in range(600):
-            try:
-                socket.create_connection(("127.0.0.1", self.port)).close()
-                return
-            except OSError:
-                time.sleep(0.05)
-        raise RuntimeError(f"{self} does not accept connections")
 
     def connect(self, version):
         """Empties the server and returns a connection that uses this RESP version."""
@@ -146,11 +126,6 @@ class Server:
         if version == 3:
             peer.run([b"HELLO", b"3"])
         return peer
-
-    def stop(self):
-        self.process.terminate()
-        self.process.wait()
-        self.directory.cleanup()
 
 
 def programs():
@@ -165,11 +140,8 @@ def with_each(test):
     """Calls test(server) for each installed server, and returns the exit status."""
     results = []
     for program in programs():
-        server = Server(program)
-        try:
+        with Server(program) as server:
             results.append(test(server))
-        finally:
-            server.stop()
     if not results:
         print("skipped: redis-server is not installed, so there is nothing to compare with (tools/deps installs it)")
         return SKIP

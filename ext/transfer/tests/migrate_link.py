@@ -10,7 +10,7 @@ import threading
 import time
 
 from authority import Authority
-from harness import Conn, Err, encode, expect, free_ports, main, refused, run, scenario, until
+from harness import Conn, Err, encode, encode_reply, expect, free_ports, main, refused, run, scenario, until
 from migration import Migration
 from sources import KINDS, REDIS_7, REDIS_8, Replicated, Server, SourceCluster, contents, expect_equal
 
@@ -220,7 +220,7 @@ def scripted_master(env, source, answers):
                 reply = real.do(*command)
                 if command[0] == b"INFO":  # the position that the answers continue
                     reply = b"master_replid:%s\r\nmaster_repl_offset:1000\r\n%s" % (b"a" * 40, reply)
-                peer.raw(f"-{reply}\r\n".encode() if isinstance(reply, Err) else b"$%d\r\n%s\r\n" % (len(reply), reply))
+                peer.raw(encode_reply(reply))
             for part in answers.pop(0):
                 peer.raw(part)
                 time.sleep(0.002)  # makes it likely that the parts arrive separately

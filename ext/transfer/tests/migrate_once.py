@@ -5,11 +5,10 @@ Usage: migrate_once.py SYNOD
 """
 import os
 import pathlib
-import subprocess
 import sys
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import Conn, Skip, die_with_parent, expect, free_ports, main, scenario, until
+from harness import Conn, Skip, expect, free_ports, main, scenario, until
 from migrate_link import LIBRARY, one_node
 from migrate_verify import LATER_MS, Gate, do_all, is_read_only, tool
 from migration import Migration
@@ -71,8 +70,7 @@ class Kvrocks:
         self.url = "redis://:admin@%s:%d" % self.address
         conf = pathlib.Path(env.dir, "kvrocks.conf")
         conf.write_text("\n".join([f"port {self.address[1]}", f"dir {env.dir}/kvrocks", "workers 1", "requirepass admin", *settings, ""]))
-        process = subprocess.Popen([os.environ["SYNOD_KVROCKS"], "-c", conf], stdout=subprocess.DEVNULL, preexec_fn=die_with_parent)
-        env.cleanup(lambda: (process.kill(), process.wait()))
+        env.spawn("kvrocks", [os.environ["SYNOD_KVROCKS"], "-c", conf])
         until(60, "Kvrocks starts", lambda: self.conn().close() is None)
 
     def conn(self):

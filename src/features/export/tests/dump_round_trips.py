@@ -15,7 +15,7 @@ import sys
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 sys.path += [os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../../tests", folder) for folder in ("rdb", "redis")]
-from harness import Conn, Err, Skip, die_with_parent, expect, free_ports, main, scenario, until
+from harness import Err, Redis, Skip, die_with_parent, expect, main, scenario
 from random_states import FIELD_EXPIRY_MAX, claim_order, describe_all, random_commands, without_newer_state
 from references import programs
 
@@ -45,19 +45,10 @@ def copy_by_dump(source, target, state):
 @contextlib.contextmanager
 def real_server(env, program, dump):
     """Starts Redis or Valkey from a dump, with all of its checks of dumps enabled."""
-    pathlib.Path(f"{env.dir}/dump.rdb").write_bytes(dump)
-    port = free_ports(1)
-    with open(f"{env.dir}/server.log", "w+") as log:
-        process = subprocess.Popen([program, "--port", str(port), "--bind", "127.0.0.1", "--save", "", "--dir", env.dir,
-                                    "--sanitize-dump-payload", "yes"], stdout=log, preexec_fn=die_with_parent)
-        try:
-            until(60, "the server has loaded the dump", lambda: process.poll() is not None or Conn(("127.0.0.1", port)).do("PING") == b"PONG")
-            expect(process.poll() is None, program, "rejected the dump:", pathlib.Path(log.name).read_text()[-1500:])
-            with Conn(("127.0.0.1", port)) as conn:
-                yield conn
-        finally:
-            process.kill()
-            process.wait()
+    path = pathlib.Path(env.dir, "dump.rdb")
+    path.write_bytes(dump)
+    with Redis("--sanitize-dump-payload", "yes", program=program, load=path) as server, server.conn() as conn:
+        yield conn
 
 
 def check_migrate(c, conn, real, state):

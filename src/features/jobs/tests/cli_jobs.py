@@ -21,6 +21,9 @@ import termios
 import threading
 import time
 
+sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
+from harness import Err, encode_reply
+
 SYNOD = os.path.abspath(sys.argv[1])
 failed = False
 
@@ -34,27 +37,6 @@ def case(name, good, *detail):
 
 
 # ---- nodes ----
-
-class Err(str):
-    pass
-
-
-def encode(value):
-    if value is None:
-        return b"$-1\r\n"
-    if isinstance(value, Err):
-        return b"-%s\r\n" % value.encode()
-    if isinstance(value, bool):
-        return b"+OK\r\n"
-    if isinstance(value, int):
-        return b":%d\r\n" % value
-    if isinstance(value, dict):
-        return encode([part for pair in value.items() for part in pair])
-    if isinstance(value, list):
-        return b"*%d\r\n" % len(value) + b"".join(encode(v) for v in value)
-    raw = value if isinstance(value, bytes) else value.encode()
-    return b"$%d\r\n%s\r\n" % (len(raw), raw)
-
 
 class Node:
     """A fake node that replies to each command with `answer(node, args)`. If that raises Dies, the
@@ -88,7 +70,7 @@ class Node:
         try:
             while line := stream.readline():
                 args = [stream.read(int(stream.readline()[1:]) + 2)[:-2].decode() for _ in range(int(line[1:]))]
-                conn.sendall(encode(self.answer(self, args)))
+                conn.sendall(encode_reply(self.answer(self, args)))
         except self.Dies:
             self.end()
         except (OSError, ValueError):
