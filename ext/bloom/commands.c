@@ -374,7 +374,7 @@ static void bf_loadchunk(struct view *v, const struct cmd_args *a, struct reply 
 #define BLOOM(name, arity, flags, fn, complexity, summary, ...)                                    \
     {                                                                                              \
         name, NULL, arity, flags, 1, 1, 1, CMD_FANOUT_NONE, fn, "bf", "synod 1.0", complexity,     \
-            summary, __VA_ARGS__, .event = "", .cluster_version = CLUSTER_VERSION_MODULES          \
+            summary, __VA_ARGS__, .event = ""                                                      \
     }
 #define WRITES    (CMD_WRITE | CMD_DENYOOM)
 #define READS     (CMD_READONLY | CMD_FAST)

@@ -69,8 +69,7 @@ static const struct command search_commands[] = {
         "[LOAD count field [field ...]] [GROUPBY count property [property ...] "
         "[REDUCE function count [argument ...] [AS name]]] [APPLY expression AS name] "
         "[SORTBY count property [ASC | DESC]] [FILTER expression] [LIMIT offset count] "
-        "[PARAMS count name value [name value ...]]",
-        .cluster_version = SEARCH_CLUSTER_VERSION_HYBRID),
+        "[PARAMS count name value [name value ...]]"),
     SEARCH("ft.info", -2, CMD_READONLY, ft_info, "O(G) where G is the number of groups",
            "Returns the schema, size and progress of a search index", "index [VALKEY]"),
     SEARCH("ft.search", -3, CMD_READONLY, ft_search,
@@ -81,8 +80,7 @@ static const struct command search_commands[] = {
            "[PARAMS count name value [name value ...]] [DIALECT dialect]"),
     SEARCH_SINCE("synod 1.0", "ft.tagvals", 3, CMD_READONLY, ft_tagvals,
                  "O(G + N) where G is the number of groups and N the number of documents",
-                 "Returns the distinct values of a tag field", "index property",
-                 .cluster_version = SEARCH_CLUSTER_VERSION_HYBRID),
+                 "Returns the distinct values of a tag field", "index property"),
     {"ft-purge", "synod", 3, CMD_INTERNAL | CMD_NOSCRIPT | CMD_WRITE, .fn = ft_purge,
      .group = "cluster", .since = "synod 0.11", .complexity = "O(N)",
      .summary = "Removes dropped search indexes", .syntax = ""},

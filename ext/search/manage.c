@@ -126,17 +126,9 @@ static void edit_add(struct edit *edit, const struct schema *s, struct catalog_e
 
 /* ---- FT.CREATE and FT.ALTER ---- */
 
-static bool has_integer_vectors(const struct schema *s)
-{
-    for (uint32_t i = 0; i < s->field_count; i++)
-        if (s->field[i].type == FIELD_VECTOR && s->field[i].vector.element >= VECTOR_INT8)
-            return true;
-    return false;
-}
-
 /* Parses a definition that consists of `head` and the arguments from number `first` on. Returns
  * NULL after an error reply. */
-static struct schema *parse_definition(const struct view *v, const char *command, struct bytes head,
+static struct schema *parse_definition(const char *command, struct bytes head,
                                        const struct cmd_args *a, uint32_t first, struct reply *out)
 {
     SCOPED_BUF definition = buf_copy(head);
@@ -151,13 +143,7 @@ static struct schema *parse_definition(const struct view *v, const char *command
     if (!s)
         reply_errorf(out, "ERR %s%.*s", command, (int)(error.size - skipped),
                      (const char *)error.data + skipped);
-    if (!s || v->cluster_version >= SCHEMA_CLUSTER_VERSION_INTEGERS || !has_integer_vectors(s))
-        return s;
-    reply_errorf(out,
-                 "ERR %s: vectors of integers need cluster version %d; run `synod upgrade finish`",
-                 command, SCHEMA_CLUSTER_VERSION_INTEGERS);
-    schema_free(s);
-    return NULL;
+    return s;
 }
 
 static void create(struct view *v, const struct cmd_args *a, const struct schema *s,
@@ -178,7 +164,7 @@ static void create(struct view *v, const struct cmd_args *a, const struct schema
 
 void ft_create(struct view *v, const struct cmd_args *a, struct reply *out)
 {
-    struct schema *s = parse_definition(v, "FT.CREATE", BYTES(""), a, 1, out);
+    struct schema *s = parse_definition("FT.CREATE", BYTES(""), a, 1, out);
     if (s) create(v, a, s, out);
     schema_free(s);
 }
@@ -213,7 +199,7 @@ void ft_alter(struct view *v, const struct cmd_args *a, struct reply *out)
     if (!bytes_equal_nocase(a->v[at], "schema") || !bytes_equal_nocase(a->v[at + 1], "add"))
         return reply_error(out, "ERR FT.ALTER needs SCHEMA ADD and the new fields");
     if (index_state_open(v, a, ERR_UNKNOWN_INDEX, CATALOG_WRITES, &old, out)) {
-        struct schema *s = parse_definition(v, "FT.ALTER", old.schema->definition, a, at + 2, out);
+        struct schema *s = parse_definition("FT.ALTER", old.schema->definition, a, at + 2, out);
         /* A name that is also an option would change the last field instead. */
         bool adds = s && s->field_count > old.schema->field_count &&
                     s->field[old.schema->field_count].source.data - s->definition.data <=

@@ -25,7 +25,6 @@ enum vector_element {
     VECTOR_INT8,
     VECTOR_UINT8
 };
-#define SCHEMA_CLUSTER_VERSION_INTEGERS 27 /* adds the last two */
 
 struct vector_spec {
     uint32_t dimensions;

@@ -32,7 +32,6 @@ enum search_command {
     SEARCH_FT_TAGVALS,
     SEARCH_COMMANDS
 };
-#define SEARCH_CLUSTER_VERSION_HYBRID 27 /* also adds FT.TAGVALS */
 
 enum search_scorer {
     SCORER_BM25,
@@ -176,9 +175,8 @@ bool search_parse_list(struct search *s, uint32_t *at, const char *name, struct 
 
 /* The option with which a node marks the commands of a client that expects valkey-search. */
 #define SEARCH_VALKEY_OPTION "VALKEY"
-/* The option with which a node lifts SEARCH_LIMIT_MAX, and the cluster version that adds it. */
-#define SEARCH_UNLIMITED_OPTION          "UNLIMITED"
-#define SEARCH_CLUSTER_VERSION_UNLIMITED 27
+/* The option with which a node lifts SEARCH_LIMIT_MAX. */
+#define SEARCH_UNLIMITED_OPTION "UNLIMITED"
 
 /* ---- loading ---- */
 

@@ -65,11 +65,11 @@ void group_on_timer(struct timer *a)
     if (needs_flush(g) && group_due(g, g->retention.flush_retry_at)) (void)group_flush(g);
     if (g->shard->last_of_term && g->shard->applied >= g->shard->last_of_term)
         group_step(g, &(struct paxos_event){.type = PAXOS_EV_RESIGN});
-    group_expire(g);
+    bool is_upgraded = !node_awaits_upgrade(g->node);
+    if (is_upgraded) group_expire(g);
     txn_recover_tick(g);
     group_freeze_tick(g);
-    reconcile(g);
-    leader_hooks_tick(g);
+    if (is_upgraded) reconcile(g), leader_hooks_tick(g);
     if (g->shard->batch.size || g->reconcile.desired_config.size)
         group_wake(g); /* a full Paxos window or a leadership transfer delayed it */
 }
@@ -125,7 +125,7 @@ void node_on_timer(struct timer *a)
     update_rates(n);
     ring_tick(n);
     load_report_tick(n);
-    placement_driver_tick(n);
+    if (!node_awaits_upgrade(n)) placement_driver_tick(n);
     seeds_tick(n);
     reconnect_check_tick(n);
     address_tick(n);
@@ -134,7 +134,7 @@ void node_on_timer(struct timer *a)
     health_tick(n);
     availability_tick(n);
     FEATURE_FOR_EACH (n, f)
-        if (f->tick) f->tick(n);
+        if (f->tick && !node_awaits_upgrade(n)) f->tick(n);
     group_log_tick(n);
     if (n->lifecycle.active && node_every(n, &n->loop.wal_probe_at, WAL_PROBE_INTERVAL)) {
         /* Each probe would use up a block of the preallocated space. */
@@ -195,6 +195,15 @@ static void scratch_trim(struct node *n)
         if (scratch[i]->capacity > SCRATCH_BYTES_MAX) buf_deinit(scratch[i]);
 }
 
+/* Returns true if work remains for the next iteration. */
+static bool background_turn(struct node *n)
+{
+    bool more = expiry_turn(n);
+    FEATURE_FOR_EACH (n, f)
+        if (f->end_iteration) more |= f->end_iteration(n);
+    return more;
+}
+
 uint64_t loop_iterate(void *ctx, uint64_t began_at)
 {
     struct node *n = ctx;
@@ -212,9 +221,7 @@ uint64_t loop_iterate(void *ctx, uint64_t began_at)
     cluster_config_end_iteration(n);
     slice_run_waiters(n);
     txn_publish_turn(n);
-    bool more = expiry_turn(n);
-    FEATURE_FOR_EACH (n, f)
-        if (f->end_iteration) more |= f->end_iteration(n);
+    bool more = !node_awaits_upgrade(n) && background_turn(n);
     uint64_t rounds_at = read_rounds_end_iteration(n);
     relayed_reads_end_iteration(n);
     groups_end_iteration(n);

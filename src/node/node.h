@@ -280,9 +280,10 @@ struct node_config {
     /* Keeps the cluster at its present wire and disk format version after a software upgrade, so
      * that a downgrade to the previous release stays possible. */
     bool hold_cluster_version;
-    /* For tests: the node offers at most this cluster version, as an earlier release does; 0:
-     * CLUSTER_VERSION. */
-    uint8_t cluster_version_max;
+    /* For tests: the node acts as a release with this CLUSTER_VERSION, which may be an earlier or a
+     * later one. It writes the same formats. 0: this release. */
+    uint8_t release_version;
+    bool no_relays;             /* for tests: a broken link stays broken (cluster/relay.h) */
     bool scripting_disabled;    /* reject all Lua: scripts, functions and jobs */
     const char *http_hosts;     /* further host names of the console, separated by commas */
     bool protected_mode;        /* without a password, serve only local clients */

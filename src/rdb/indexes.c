@@ -329,10 +329,14 @@ void rdb_report_valkey_search(struct rdb_parse *p, struct bytes record)
     buf_deinit(&d.plain);
 }
 
+/* The field has two blobs, the definition and the aliases. A dump of 0.11 has only the definition's
+ * own blobs, of which there are at least four. */
 bool rdb_read_own_index(struct rdb_parse *p, struct bytes index)
 {
     struct reader parts = reader_of(index), r = reader_of(reader_blob(&parts));
-    struct bytes name = reader_blob(&r), aliases = reader_blob(&parts);
+    struct bytes aliases = reader_blob(&parts);
+    if (reader_remaining(&parts)) r = reader_of(index), aliases = (struct bytes){0};
+    struct bytes name = reader_blob(&r);
     r.bad |= parts.bad;
     return rdb_check_reader(p, &r, "an index definition") &&
            emit(p, name, reader_take(&r, reader_remaining(&r)), aliases);

@@ -68,7 +68,7 @@ struct rdb_options {
      */
     bool exact_streams;
     /* A set is built with SADD alone, which sorts its leading integers. A digest needs only the
-     * members, and a leader of 0.13 accepts nothing else in RESTORE. */
+     * members. */
     bool plain_sets;
 };
 

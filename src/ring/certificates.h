@@ -10,9 +10,8 @@
 
 #include "ring/parameters.h"
 
-#define CLUSTER_VERSION_CERTIFICATES 27
-#define CERTIFICATE_ID_CHARS         32
-#define CERTIFICATES_MAX             512 /* beyond this, a new one replaces an expired one */
+#define CERTIFICATE_ID_CHARS 32
+#define CERTIFICATES_MAX     512 /* beyond this, a new one replaces an expired one */
 
 struct certificate {
     char key_id[CERTIFICATE_ID_CHARS + 1];

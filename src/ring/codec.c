@@ -4,6 +4,7 @@
 #include "ring/ring.h"
 #include "base/array.h"
 #include "ring/parameters.h"
+#include "ring/upgrade.h"
 
 #include <string.h>
 
@@ -11,9 +12,6 @@
 
 /* Flags of a node's row. */
 enum { NODE_DRAINED = 1, NODE_WITNESS = 2, NODE_LANE = 4 };
-/* Rows of this cluster version and later have today's layout. The log and the backups of a cluster
- * can still have such rows from before its upgrade to CLUSTER_VERSION_MIN. */
-#define SETTINGS_FORMAT_VERSION 22
 
 /* Flags of the settings row. Each announces an optional record. */
 enum {
@@ -320,10 +318,9 @@ static void settings_get(struct reader *r, struct ring_settings *s)
     if (!reader_remaining(r)) return;
     s->cluster_version = reader_u8(r);
     /* The rest has an unknown format. The caller rejects the version with an error of its own. */
-    if (s->cluster_version < SETTINGS_FORMAT_VERSION)
-        return (void)reader_take(r, reader_remaining(r));
+    if (!upgrade_can_read(s->cluster_version)) return (void)reader_take(r, reader_remaining(r));
     uint16_t flags = reader_u16(r);
-    s->shows_slots = flags & SETTINGS_SLOTS;
+    s->shows_slots = flags & SETTINGS_SLOTS || upgrade_shows_slots(s->cluster_version);
     layout_get(r, &s->layout);
     if (flags & SETTINGS_ZONES) zones_get(r, &s->zones);
     if (flags & SETTINGS_CODE) {

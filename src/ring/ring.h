@@ -33,17 +33,8 @@
  * the format. The cluster version rises when the operator finishes an upgrade, and it never falls.
  *
  * docs/internals/formats.md lists what each version adds. */
-#define CLUSTER_VERSION           27 /* the highest cluster version that this build supports */
-#define CLUSTER_VERSION_MIN       26 /* the lowest; older data, peers and backups are rejected */
-#define CLUSTER_VERSION_CLAIM     27 /* adds the index of pending stream entries by time */
-#define CLUSTER_VERSION_HOLDS     27 /* adds struct ring_hold */
-#define CLUSTER_VERSION_ONCE_WAIT 27 /* adds SYNOD ONCE-WAIT and ONCE-LAST */
-
-#define CLUSTER_VERSION_MUTING      27 /* adds publisher.is_muted */
-#define CLUSTER_VERSION_ATTACHMENTS 27 /* node/replica/attachments.h */
-#define CLUSTER_VERSION_SERIALS     27 /* redis/encoding/compact.h */
-#define CLUSTER_VERSION_MODULES     27 /* adds the types of extensions (redis/encoding/object.h) */
-#define CLUSTER_VERSION_OWNERS      27 /* adds db_snapshot_meta.owner */
+#define CLUSTER_VERSION     27 /* the highest cluster version that this build supports */
+#define CLUSTER_VERSION_MIN 27 /* the lowest at which it runs; see upgrade.h for older data */
 
 enum ring_node_state {
     RING_NODE_FREE, /* no node has this id */
@@ -295,8 +286,8 @@ struct ring_settings {
     struct ring_custody custody;
     struct ring_erasure erasure;
     bool has_feeds; /* A change feed exists. */
-    /* The cluster was created before release 0.13, so its applications may rely on
-     * CLUSTER SLOTS without the setting cluster-clients. */
+    /* The cluster's applications may rely on CLUSTER SLOTS without the setting cluster-clients,
+     * because of its age (upgrade_shows_slots). */
     bool shows_slots;
     /* The number of changes to the function libraries, and of SCRIPT FLUSH commands. A node
      * discards its copy of that code when the number changes (node/frontend/script.c). */

@@ -18,6 +18,7 @@
  * overlap <= installed, its counts ascend by database and then by slot within the range, and no
  * bytes follow. */
 #include "shard/metadata.h"
+#include "ring/upgrade.h"
 #include "base/advice.h"
 #include "base/array.h"
 #include "base/assert.h"
@@ -235,12 +236,10 @@ bool shard_list(struct engine *e, void (*each)(void *ctx, const struct shard_rec
                  "cannot read the replica metadata from the storage engine; check the disk, "
                  "or " ADVICE_REJOIN);
     else if (version && version < RECORD_VERSION_MIN)
-        snprintf(
-            error, error_size,
-            "group %u: the replica metadata was written by an older version of synod that "
-            "this version cannot read; run `synod export` with the older version, and load the "
-            "dump into a new cluster with `synod import`",
-            group);
+        snprintf(error, error_size,
+                 "group %u: the replica metadata was written by an older version of synod that "
+                 "this version cannot read; " UPGRADE_REMEDY,
+                 group);
     else
         snprintf(error, error_size,
                  "group %u: the replica metadata in the storage engine is damaged; " ADVICE_REJOIN,

@@ -79,8 +79,8 @@ struct shard_record {
     /* The group's membership (its list of replicas), in an encoding that this module does not
      * interpret. The bytes are borrowed. */
     struct bytes config;
-    /* The ranges of keys that the replica lacks (store/layers.h), from range_set_encode. They need
-     * CLUSTER_VERSION_HOLES. The bytes are borrowed. */
+    /* The ranges of keys that the replica lacks (store/layers.h), from range_set_encode. The bytes
+     * are borrowed. */
     struct bytes holes;
     bool is_receiving; /* The holes are the rest of an unfinished snapshot, and not damage. */
 };

@@ -80,8 +80,7 @@ bool snapshot_out_seek(struct snapshot_out *o, struct bytes after);
 struct snapshot_in;
 
 enum snapshot_mode {
-    /* Wipes the old rows first, and leaves no holes. For witnesses, and below
-     * CLUSTER_VERSION_HOLES. */
+    /* Wipes the old rows first, and leaves no holes. For witnesses. */
     SNAPSHOT_WHOLE,
     SNAPSHOT_WIPE_FIRST, /* For a disk that has no room for new rows beside the old ones. */
     /* Deletes old rows only together with the arrival of the new ones. If the replica has holes

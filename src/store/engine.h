@@ -160,9 +160,6 @@ struct engine_ops {
      * unknown. Blocks; any thread may call it. */
     bool (*due_times)(struct engine *e, uint16_t slot_lo, uint16_t slot_hi, engine_due_fn *due_of,
                       uint64_t *due);
-    /* From now on, large rows are written in pieces (rocks_pieces.h), which an unsupported release
-     * cannot read. Does not block. NULL in an engine that has no files. */
-    void (*divide_rows)(struct engine *e);
     /* Starts a background search for garbage, which compacts even small amounts of it. Call it
      * repeatedly while the disk is nearly full. Any thread may call it. NULL in an engine that
      * frees deleted data immediately. */
@@ -227,8 +224,7 @@ struct engine_rocks_options {
     /* The least size on disk of a wiped range that is dropped without reading it (rocks_planes.h).
      * 0 selects the default, and 1 drops even an empty range. */
     uint32_t drop_bytes_min;
-    /* If not 0, rows above this size are divided from the start, as after engine_ops.divide_rows.
-     * For tests. */
+    /* For tests: rows above this size are divided (rocks_pieces.h). 0 selects the default. */
     uint32_t row_bytes_max;
     /* Called once, on any thread, with a one-line reason, when the storage engine fails to write an
      * essential file, such as its manifest, or to read a file that is not damaged. The engine then
@@ -291,10 +287,6 @@ static inline void engine_iter_free(struct engine *e, struct engine_iter *it)
 static inline int engine_ingest(struct engine *e, struct engine_source *source)
 {
     return e->ops->ingest(e, source);
-}
-static inline void engine_divide_rows(struct engine *e)
-{
-    if (e->ops->divide_rows) e->ops->divide_rows(e);
 }
 static inline void engine_close(struct engine *e)
 {

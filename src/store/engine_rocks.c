@@ -115,7 +115,6 @@ struct engine_rocks {
     bool encrypts;
     engine_class_fn *class_of;
     engine_due_fn *due_of;
-    atomic_bool divides_rows;
     atomic_bool has_pieces; /* If it is false, a batch has no pieces to replace or wipe. */
     uint32_t row_bytes_max;
     pthread_t opener;              /* In a server, this thread runs the event loop. */
@@ -800,11 +799,6 @@ static bool rocks_class_slots(struct engine *e, struct engine_range range,
     return known;
 }
 
-static void rocks_divide_rows(struct engine *e)
-{
-    atomic_store(&rocks_of(e)->divides_rows, true);
-}
-
 static bool rocks_due_times(struct engine *e, uint16_t slot_lo, uint16_t slot_hi,
                             engine_due_fn *due_of, uint64_t *due)
 {
@@ -1180,8 +1174,7 @@ static struct bytes ingest_pieces(struct ingest *g, struct bytes key, struct byt
 {
     struct engine_rocks *r = g->engine;
     uint32_t old_count = stored_piece_count(g, key), count = 0;
-    if (value.size > r->row_bytes_max && atomic_load(&r->divides_rows))
-        count = pieces_count(key, value, r->row_bytes_max);
+    if (value.size > r->row_bytes_max) count = pieces_count(key, value, r->row_bytes_max);
     if (!count && !old_count) return value;
     uint8_t entry[2];
     be16_put(entry, (uint16_t)count);
@@ -2262,15 +2255,13 @@ static bool check_key(struct engine_rocks *r, char *error, size_t error_size)
     return false;
 }
 
-/* A store that has pieces may get more, even before its node knows the cluster version. A damaged
- * directory does not show whether pieces exist. */
+/* A damaged directory does not show whether pieces exist. */
 static void find_pieces(struct engine_rocks *r, bool is_repairing)
 {
     struct bytes key, entry;
     struct engine_iter *it = directory_open(r, NULL);
     enum engine_result result = iter_step(it, &key, &entry);
     rocks_iter_free(it);
-    if (result == ENGINE_FOUND) r->divides_rows = true;
     r->has_pieces = result != ENGINE_ABSENT || is_repairing;
 }
 
@@ -2441,7 +2432,6 @@ static struct engine_rocks *rocks_new(const struct engine_rocks_options *options
         .range_bytes = rocks_bytes_between,
         .class_slots = rocks_class_slots,
         .due_times = rocks_due_times,
-        .divide_rows = rocks_divide_rows,
         .scrub = rocks_scrub,
         .suspects_damage = rocks_suspects_damage,
         .salvage = rocks_salvage,
@@ -2456,7 +2446,6 @@ static struct engine_rocks *rocks_new(const struct engine_rocks_options *options
     r->path = mem_strdup(options->path);
     locks_init(r);
     r->drop_bytes_min = options->drop_bytes_min ? options->drop_bytes_min : DROP_BYTES_MIN;
-    r->divides_rows = options->row_bytes_max != 0;
     r->row_bytes_max = options->row_bytes_max ? options->row_bytes_max : PIECES_ROW_BYTES;
     r->opener = pthread_self();
     r->encrypts = options->keyring != NULL;

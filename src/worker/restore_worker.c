@@ -96,11 +96,10 @@ static enum restore_worker_result exchange(struct restore_worker *u, struct byte
 {
     struct buf head = {0};
     uint8_t reply[5];
-    buf_u32(&head, (uint32_t)(1 + 8 + 2 + payload.size));
+    buf_u32(&head, (uint32_t)(1 + 8 + 1 + payload.size));
     buf_u8(&head, WORKER_RESTORE);
     buf_u64(&head, (uint64_t)options.now_ms);
     buf_u8(&head, options.exact_streams);
-    buf_u8(&head, options.plain_sets);
     bool sent = send_all(u->fd, buf_bytes(&head)) && send_all(u->fd, payload);
     buf_deinit(&head);
     if (!sent || !receive_all(u->fd, reply, sizeof reply)) return RESTORE_WORKER_E_PROCESS;

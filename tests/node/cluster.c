@@ -328,7 +328,6 @@ static void bootstrap(struct cluster *c, uint32_t nodes, uint32_t groups, uint32
         c->member[i].config.wal_quota_bytes = knobs->wal_quota_bytes;
         c->member[i].config.assumed_copy_bytes = knobs->assumed_copy_bytes;
         c->member[i].config.memtable_bytes = knobs->memtable_bytes;
-        c->member[i].config.hold_cluster_version = knobs->hold_cluster_version;
         c->member[i].config.age = knobs->age;
         c->member[i].config.no_txn_batching = knobs->no_txn_batching;
         cluster_start(c, i);
@@ -345,12 +344,6 @@ void cluster_init_unbatched(struct cluster *c, uint32_t nodes, uint32_t groups, 
 {
     bootstrap(c, nodes, groups, replicas,
               &(struct node_config){.wal_segment_bytes = 1u << 20, .no_txn_batching = true});
-}
-
-void cluster_init_held(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas)
-{
-    bootstrap(c, nodes, groups, replicas,
-              &(struct node_config){.wal_segment_bytes = 1u << 20, .hold_cluster_version = true});
 }
 
 void cluster_init_aged(struct cluster *c, uint32_t nodes, uint32_t groups, struct node_age age)

@@ -87,8 +87,6 @@ void cluster_init_small(struct cluster *c, uint32_t nodes, uint32_t groups, uint
 /* Like cluster_init, with nodes that commit each cross-group request separately, so that a few
  * clients can overload a key. */
 void cluster_init_unbatched(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas);
-/* Like cluster_init, with nodes that stay at CLUSTER_VERSION_MIN. */
-void cluster_init_held(struct cluster *c, uint32_t nodes, uint32_t groups, uint32_t replicas);
 /* Like cluster_init, with counters that start at `age`. */
 void cluster_init_aged(struct cluster *c, uint32_t nodes, uint32_t groups, struct node_age age);
 void cluster_deinit(struct cluster *c);

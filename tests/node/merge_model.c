@@ -1,7 +1,9 @@
 /* An exhaustive model of the decision between merging two groups and reopening the right one
  * (src/node/cluster/merge.c). Each leader acts on any earlier version of the cluster map, and the
  * left group's leader also on any earlier state of the right group. Requests to group 0 may arrive
- * late, repeatedly or never. The cluster version may rise at any time. These properties must hold:
+ * late, repeatedly or never. The cluster version may rise at any time. A leader whose map
+ * predates that follows the rules of the earlier releases, which need no confirmation. A node of
+ * this release takes no step with such a map (src/ring/upgrade.h). These properties must hold:
  *
  * - M1: Once the left group has merged, the right group is sealed at that position for good.
  * - M2: Group 0 can record the merge, because the map still has that seal.
@@ -13,7 +15,15 @@
 #include "base/hash.h"
 
 enum { MAPS_MAX = 6, LOG_MAX = 5 };
-enum bug { NO_BUG, MERGES_UNCONFIRMED, UNDOES_CONFIRMED, UNDOES_RECORDED, CANCELS_ANY_SEAL, BUGS };
+enum bug {
+    NO_BUG,
+    MERGES_UNCONFIRMED,
+    UNDOES_CONFIRMED,
+    UNDOES_RECORDED,
+    CANCELS_ANY_SEAL,
+    UPGRADES_STALE_MAP,
+    BUGS
+};
 
 struct map_version {
     uint8_t merging, sealed, is_upgraded;
@@ -123,6 +133,9 @@ static void visit(struct search *m, const struct state *s)
     for (int epoch = 0; epoch <= s->epoch; epoch++) {
         step_right_leader(m, s, s->map[epoch]);
         step_left_leader(m, s, s->map[epoch]);
+        if (m->bug == UPGRADES_STALE_MAP)
+            step_right_leader(
+                m, s, (struct map_version){s->map[epoch].merging, s->map[epoch].sealed, true});
     }
     step_group_0(m, s);
 }

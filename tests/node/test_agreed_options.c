@@ -249,12 +249,12 @@ TEST(an_upgrade_cannot_be_finished_while_nodes_disagree)
 {
     struct cluster c;
     char finish[64];
-    snprintf(finish, sizeof finish, "CONFIG SET cluster-version %d", CLUSTER_VERSION);
-    cluster_init_held(&c, 3, 1, 3);
+    snprintf(finish, sizeof finish, "CONFIG SET cluster-version %d", CLUSTER_VERSION + 1);
+    cluster_init(&c, 3, 1, 3);
     cluster_run(&c, 2000);
     expect_reply(&c, 0, "CONFIG SET agreed-change databases", "+OK");
     for (uint32_t i = 0; i < 3; i++) {
-        c.member[i].config.hold_cluster_version = false;
+        c.member[i].config.release_version = CLUSTER_VERSION + 1;
         if (i < 2) set_databases(&c.member[i].config);
         restart(&c, i, NULL);
     }

@@ -283,11 +283,6 @@ TEST(with_one_replica_a_lasting_load_moves_groups, CI)
 
 /* ---- holds ---- */
 
-static const struct ring_group *row_of(struct fixture *t, uint32_t group)
-{
-    return &group_of(map_of(t), group)->row;
-}
-
 /* Restarts each node, and thus also the leader of group 0. Each is down, but not dead. */
 static void restart_all(struct fixture *t)
 {
@@ -444,22 +439,4 @@ TEST(a_drain_and_a_dead_node_override_holds)
         assert_null(strstr(command(&t, "SYNOD STATUS"), "held_leader"));
         stop(&t);
     }
-}
-
-/* An earlier release cannot read a row that has a hold. */
-TEST(nothing_is_held_until_the_upgrade_is_finished)
-{
-    struct fixture t = {0};
-    cluster_init_held(&t.c, 4, 1, 3);
-    cluster_run(&t.c, 5000);
-    t.k = client_open(&t.c, 0);
-    command(&t, "SYNOD GROUP TRANSFER 0 2");
-    command(&t, "SYNOD GROUP MOVE 0 3 4");
-    assert_int_equal(row_of(&t, 0)->hold.moving_to, 0);
-    cluster_run(&t.c, 5000);
-    assert_true(holds(&t, 3, 0));
-    assert_int_equal(row_of(&t, 0)->hold.replicas_until_ms | row_of(&t, 0)->hold.leader_until_ms,
-                     0);
-    assert_null(strstr(command(&t, "SYNOD STATUS"), "hold_ms"));
-    stop(&t);
 }

@@ -332,7 +332,7 @@ TEST(a_replica_that_cannot_use_the_other_replica_gets_a_snapshot_also_with_slow_
     prepare(&f);
     for (uint32_t i = 0; i < 3; i++) {
         f.c.member[i].config.timing.election_ms = 1500;
-        f.c.member[i].config.hold_cluster_version = true; /* no relay */
+        f.c.member[i].config.no_relays = true;
     }
     start(&f);
     miss_much_log(&f);

@@ -390,8 +390,6 @@ TEST(the_splits_of_a_snapshot_list_near_nodes_first_and_unreachable_ones_last)
     cluster_deinit(&c);
 }
 
-/* ---- rolling upgrades ---- */
-
 TEST(the_leader_of_group_0_coordinates_and_allows_for_the_distance)
 {
     struct cluster c;

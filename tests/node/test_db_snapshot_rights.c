@@ -151,17 +151,3 @@ TEST(restricted_users_hold_few_snapshots_for_a_limited_time)
     (void)create(login(&c, "exporter", ""));
     cluster_deinit(&c);
 }
-
-TEST(a_restricted_user_creates_no_snapshot_before_the_upgrade_is_finished)
-{
-    struct cluster c;
-    cluster_prepare(&c, 3, 1, 3);
-    for (uint32_t i = 0; i < 3; i++) {
-        c.member[i].config.cluster_version_max = CLUSTER_VERSION_MIN;
-        cluster_start(&c, i);
-    }
-    cluster_run(&c, 3000);
-    expect_prefix(login(&c, "u", "~a:*"), "SNAPSHOT CREATE", "-NOPERM ");
-    (void)create(login(&c, "exporter", "%R~*"));
-    cluster_deinit(&c);
-}

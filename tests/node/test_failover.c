@@ -238,22 +238,6 @@ static void set_large_value(struct fixture *f, int bytes)
     expect_prefix(f->k, "$");
 }
 
-TEST(the_previous_cluster_version_recovers_replies_of_up_to_64_kib)
-{
-    for (int kib = 64; kib <= 66; kib += 2) {
-        struct fixture f = {0};
-        cluster_init_held(&f.c, 5, 1, 3);
-        connect_client(&f);
-        set_large_value(&f, kib << 10);
-        withhold_replies(&f);
-        client_sendf(f.k, "GETDEL b");
-        kill_leader_soon(&f);
-        expect_prefix(f.k, kib == 64 ? "$65536\r\n" : "-UNKNOWN the command was executed");
-        client_check(f.k, "EXISTS b", ":0\r\n");
-        cluster_deinit(&f.c);
-    }
-}
-
 TEST(a_write_waits_for_an_earlier_reply_that_is_too_large_for_its_receipt)
 {
     struct fixture f;
@@ -280,12 +264,11 @@ TEST(receipts_leave_the_memory_once_their_origin_has_the_replies)
 }
 
 /* Each node has 2 MiB for receipts. */
-static void set_up_small_budget(struct fixture *f, uint32_t nodes, int version)
+static void set_up_small_budget(struct fixture *f, uint32_t nodes)
 {
     cluster_prepare(&f->c, nodes, 1, 3);
     for (uint32_t i = 0; i < nodes; i++) {
         f->c.member[i].config.budget_bytes = 32u << 20;
-        f->c.member[i].config.hold_cluster_version = version < CLUSTER_VERSION;
         cluster_start(&f->c, i);
     }
     f->group = 0;
@@ -295,10 +278,9 @@ static void set_up_small_budget(struct fixture *f, uint32_t nodes, int version)
 /* Returns a client whose INCR waits for a lock at the leader, so that no later attempt is settled.
  * Another client then fills the 2 MiB for receipts twice. Finally, the leader dies with the reply
  * to an INCR of f->k. */
-static struct client *flood_receipts(struct fixture *f, uint32_t nodes, int reply_bytes,
-                                     int version)
+static struct client *flood_receipts(struct fixture *f, uint32_t nodes, int reply_bytes)
 {
-    set_up_small_budget(f, nodes, version);
+    set_up_small_budget(f, nodes);
     struct client *holder = client_open(&f->c, f->leader), *waiter = client_open(&f->c, f->origin),
                   *flooder = client_open(&f->c, f->origin);
     set_large_value(f, reply_bytes);
@@ -307,8 +289,7 @@ static struct client *flood_receipts(struct fixture *f, uint32_t nodes, int repl
     int count = (4 << 20) / reply_bytes;
     for (int i = 0; i < count; i++) client_sendf(flooder, "GETEX b EX %d", 1000 + i);
     for (int i = 0; i < count; i++) expect_prefix(flooder, "$");
-    assert_in_range(info(client_open(&f->c, f->leader), "receipt_bytes"),
-                    version < CLUSTER_VERSION ? 1 << 20 : 0, 2 << 20);
+    assert_in_range(info(client_open(&f->c, f->leader), "receipt_bytes"), 0, 2 << 20);
     assert_int_equal(waiter->got.size, 0);
     withhold_replies(f);
     client_sendf(f->k, "INCR n");
@@ -316,22 +297,11 @@ static struct client *flood_receipts(struct fixture *f, uint32_t nodes, int repl
     return waiter;
 }
 
-TEST(a_write_that_cannot_be_resolved_does_not_hide_later_receipts, CI)
-{
-    for (uint32_t nodes = 3; nodes <= 5; nodes += 2) {
-        struct fixture f;
-        struct client *waiter = flood_receipts(&f, nodes, 400, CLUSTER_VERSION_MIN);
-        client_expect(f.k, ":1\r\n");
-        expect_prefix(waiter, "-UNKNOWN the leader was lost");
-        cluster_deinit(&f.c);
-    }
-}
-
 TEST(large_replies_do_not_displace_the_outcome_of_another_clients_write)
 {
     for (uint32_t nodes = 3; nodes <= 5; nodes += 2) {
         struct fixture f;
-        client_expect(flood_receipts(&f, nodes, 60000, CLUSTER_VERSION_MIN), ":1\r\n");
+        client_expect(flood_receipts(&f, nodes, 60000), ":1\r\n");
         client_expect(f.k, ":1\r\n");
         cluster_deinit(&f.c);
     }
@@ -341,7 +311,7 @@ TEST(answered_writes_do_not_displace_the_outcome_of_a_write_that_waits, CI)
 {
     for (uint32_t nodes = 3; nodes <= 5; nodes += 2) {
         struct fixture f;
-        client_expect(flood_receipts(&f, nodes, 400, CLUSTER_VERSION), ":1\r\n");
+        client_expect(flood_receipts(&f, nodes, 400), ":1\r\n");
         client_expect(f.k, ":1\r\n");
         cluster_deinit(&f.c);
     }
@@ -354,7 +324,7 @@ TEST(a_leader_delays_writes_whose_replies_would_exceed_the_memory_for_receipts, 
     for (uint32_t nodes = 3; nodes <= 5; nodes += 2) {
         struct fixture f;
         struct client *k[CLIENTS];
-        set_up_small_budget(&f, nodes, CLUSTER_VERSION);
+        set_up_small_budget(&f, nodes);
         for (int i = 0; i < CLIENTS; i++) {
             k[i] = client_open(&f.c, f.origin);
             client_sendf(k[i], "SET k%d %0*d\r\nGET k%d", i, BYTES, 0, i);
@@ -383,7 +353,7 @@ TEST(a_leader_delays_writes_whose_replies_would_exceed_the_memory_for_receipts, 
 TEST(a_node_that_receives_no_replies_does_not_stop_the_writes_of_another, CI)
 {
     struct fixture f;
-    set_up_small_budget(&f, 3, CLUSTER_VERSION);
+    set_up_small_budget(&f, 3);
     struct client *other = client_open(&f.c, 3 - f.leader - f.origin);
     set_large_value(&f, 3000);
     withhold_replies(&f);

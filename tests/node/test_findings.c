@@ -27,7 +27,6 @@ static void start(struct cluster *c, uint32_t nodes)
     c->member[0].config.bind.http = "10.0.0.1:8000";
     for (uint32_t i = 0; i < nodes; i++) {
         c->member[i].config.history_bytes = 256u << 10;
-        c->member[i].config.cluster_version_max = CLUSTER_VERSION_MIN;
         cluster_start(c, i);
     }
     cluster_settle(c);
@@ -64,7 +63,7 @@ TEST(a_finding_names_keys_and_clients_only_to_users_with_the_right)
     cluster_deinit(&c);
 }
 
-TEST(findings_and_metrics_need_no_majority_and_no_finished_upgrade)
+TEST(findings_and_metrics_need_no_majority)
 {
     struct cluster c;
     start(&c, 5);

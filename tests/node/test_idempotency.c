@@ -743,11 +743,3 @@ TEST(a_waiting_command_with_a_token_takes_nothing_after_a_close_or_the_loss_of_i
     client_check(admin, "IDEMPOTENT t BLPOP a 0", POPPED("x"));
     cluster_deinit(&c);
 }
-
-TEST(a_command_with_a_token_does_not_wait_until_the_upgrade_is_finished)
-{
-    struct cluster c;
-    cluster_init_held(&c, 3, 1, 3);
-    client_check(client_open(&c, 0), "IDEMPOTENT t BLPOP a 0", "*-1\r\n");
-    cluster_deinit(&c);
-}

@@ -386,21 +386,18 @@ TEST(a_message_keeps_its_place_however_it_is_published, CI)
     }
 }
 
-/* A leader of the previous release would publish for a muted script. */
-TEST(a_silent_script_behind_a_publish_needs_no_transaction_after_the_upgrade)
+TEST(a_silent_script_behind_a_publish_needs_no_transaction)
 {
-    for (int is_held = 0; is_held < 2; is_held++) {
-        struct cluster c;
-        (is_held ? cluster_init_held : cluster_init)(&c, 3, 1, 3);
-        for (uint32_t i = 0; i < 3; i++) {
-            struct client *k = client_open(&c, i);
-            client_check(k, "SET a 1", "+OK\r\n");
-            client_check(k, "PUBLISH c m\r\nEVAL \"return redis.call('incr',KEYS[1])\" 1 a",
-                         ":0\r\n:2\r\n");
-            assert_int_equal(internal_take_ways(c.member[i].node) >> WAY_BATCH & 1, is_held);
-        }
-        cluster_deinit(&c);
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    for (uint32_t i = 0; i < 3; i++) {
+        struct client *k = client_open(&c, i);
+        client_check(k, "SET a 1", "+OK\r\n");
+        client_check(k, "PUBLISH c m\r\nEVAL \"return redis.call('incr',KEYS[1])\" 1 a",
+                     ":0\r\n:2\r\n");
+        assert_false(internal_take_ways(c.member[i].node) >> WAY_BATCH & 1);
     }
+    cluster_deinit(&c);
 }
 
 TEST(a_long_script_does_not_overtake_a_publish_that_takes_a_slow_link)

@@ -271,16 +271,6 @@ TEST(dropped_messages_disconnect_only_the_subscribers_that_may_have_missed_one, 
     cluster_deinit(&c);
 }
 
-TEST(a_drop_is_not_reported_to_peers_before_the_upgrade_is_finished, CI)
-{
-    struct cluster c;
-    cluster_init_held(&c, 2, 1, 1);
-    struct client *remote = subscriber(&c, 1);
-    overflow_backlogs(&c, "c");
-    expect_no_more(remote);
-    cluster_deinit(&c);
-}
-
 #define DELETED "*3\r\n$7\r\nmessage\r\n$18\r\n__keyevent@0__:del\r\n$1\r\na\r\n"
 
 static void expect_messages_before_events(struct client *k, struct client *s)

@@ -1,4 +1,4 @@
-/* The REFUSE frame, also between this release and 0.13. */
+/* The REFUSE frame. */
 #include "test.h"
 
 #include "node/wire/refusal.h"
@@ -22,26 +22,6 @@ TEST(the_code_of_a_refusal_does_not_depend_on_its_text)
         struct refusal r = refusal_get(payload_of(&frame, code, text));
         assert_int_equal(r.code, code);
         assert_string_equal(r.text, text);
-    }
-}
-
-TEST(refusals_are_compatible_with_the_previous_release)
-{
-    static const char *const texts[REFUSAL_CODES] = {
-        [REFUSAL_OTHER] = "TRYAGAIN the contacted node is not a member of a cluster yet",
-        [REFUSAL_REMOVED] = "REMOVED node 3 was removed from the cluster",
-        [REFUSAL_REPLACED] = "REMOVED node 3 was replaced by node 4",
-        [REFUSAL_ROLLED_BACK] = "PAST node 3 has lost acknowledged writes",
-        [REFUSAL_DISPENSABLE] = "SPARED node 3 has lost acknowledged writes",
-        [REFUSAL_INVALID] = "ERR the cluster secrets differ",
-        [REFUSAL_CLUSTER_FULL] = "FULL cannot join",
-        [REFUSAL_ADDRESS_IN_USE] = "INUSE node 3 is still running",
-        [REFUSAL_UNREACHED] = "UNREACHED its address does not lead to it"};
-    SCOPED_BUF frame = {0};
-    for (enum refusal_code code = 0; code < REFUSAL_CODES; code++) {
-        struct refusal r = refusal_get(bytes_str(texts[code]));
-        assert_int_equal(r.code, code);
-        assert_string_equal((const char *)payload_of(&frame, code, r.text).data, texts[code]);
     }
 }
 

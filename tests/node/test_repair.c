@@ -441,19 +441,6 @@ TEST(a_hole_fails_reads_until_it_is_filled)
     cluster_deinit(&c);
 }
 
-TEST(before_an_upgrade_is_finished_damage_is_repaired_with_a_snapshot)
-{
-    struct cluster c;
-    cluster_init_held(&c, 3, 1, 3);
-    write_keys(&c, 0);
-    flush_all(&c);
-    corrupt(&c, 1, 5000, 5200);
-    scrub(&c, 1);
-    AWAIT(&c, is_healthy_voter(&c, 1) && has_same_rows(&c, 0, 1));
-    assert_int_equal(c.member[1].installs, 1);
-    cluster_deinit(&c);
-}
-
 /* ---- comparisons ---- */
 
 /* Adds a row that no other replica has, behind the replica's back. */

@@ -1447,8 +1447,6 @@ static void reply_frame(struct buf *out, uint64_t id)
     wire_end(out, begun);
 }
 
-/* Release 0.12 sends no protocol number. It would take the outcome in a REPLY frame for a status.
- */
 TEST(a_peer_with_another_protocol_is_rejected_with_the_remedy)
 {
     struct cluster c;

@@ -298,7 +298,7 @@ static bool one_row(void *ctx, struct bytes *key, struct bytes *value, bool *del
 
 RESTORED_TEST(a_backup_of_an_unsupported_cluster_version_is_refused)
 {
-    for (uint8_t version = CLUSTER_VERSION_MIN - 1; version <= CLUSTER_VERSION_MIN; version++) {
+    for (uint8_t version = 21; version <= 22; version++) {
         struct engine_mem_disk *disk = engine_mem_disk_copy(*state);
         struct engine *e = engine_mem_open(disk);
         struct ring_row settings = {RING_ROW_SETTINGS,
@@ -311,7 +311,7 @@ RESTORED_TEST(a_backup_of_an_unsupported_cluster_version_is_refused)
         assert_int_equal(engine_ingest(e, &(struct engine_source){one_row, .ctx = row}), 0);
         bool prepared = restored_prepare(e, &(struct restored_point){.cluster = 7},
                                          &(struct restored_summary){0}, error, sizeof error);
-        assert_int_equal(prepared, version == CLUSTER_VERSION_MIN);
+        assert_int_equal(prepared, version == 22);
         assert_true(prepared ||
                     strstr(error, "`synod export` there, and load the dump with `synod import`"));
         buf_deinit(&key), buf_deinit(&value);

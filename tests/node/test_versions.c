@@ -14,9 +14,13 @@ static uint8_t cluster_version_at(struct cluster *c, uint32_t node)
     return row.settings.cluster_version;
 }
 
+enum { OLD = CLUSTER_VERSION_MIN - 1, NEXT = CLUSTER_VERSION + 1, UNREADABLE = 21 };
+
+/* Restarts the node with the next release. */
 static void restart(struct cluster *c, uint32_t node, bool held)
 {
     if (c->member[node].node) cluster_kill(c, node);
+    c->member[node].config.release_version = NEXT;
     c->member[node].config.hold_cluster_version = held;
     cluster_start(c, node);
     cluster_run(c, 3000);
@@ -26,14 +30,14 @@ static bool finish_upgrade(struct cluster *c)
 {
     SCOPED_BUF reply = {0};
     struct client *k = client_open(c, 0);
-    client_sendf(k, "CONFIG SET cluster-version %d", CLUSTER_VERSION);
+    client_sendf(k, "CONFIG SET cluster-version %d", NEXT);
     return bytes_starts_with(client_reply(k, &reply), "+OK");
 }
 
 TEST(the_version_rises_only_on_request_and_when_every_node_supports_it)
 {
     struct cluster c;
-    cluster_init_held(&c, 3, 2, 3);
+    cluster_init(&c, 3, 2, 3);
     cluster_run(&c, 2000);
     cluster_kill(&c, 2); /* the version with which it will restart is unknown */
     restart(&c, 0, false), restart(&c, 1, false);
@@ -41,9 +45,9 @@ TEST(the_version_rises_only_on_request_and_when_every_node_supports_it)
     restart(&c, 2, true);
     assert_false(finish_upgrade(&c));
     restart(&c, 2, false);
-    assert_int_equal(cluster_version_at(&c, 0), CLUSTER_VERSION_MIN);
+    assert_int_equal(cluster_version_at(&c, 0), CLUSTER_VERSION);
     assert_true(finish_upgrade(&c));
-    assert_int_equal(cluster_version_at(&c, 2), CLUSTER_VERSION);
+    assert_int_equal(cluster_version_at(&c, 2), NEXT);
     cluster_deinit(&c);
 }
 
@@ -55,17 +59,34 @@ static void expect_start(struct client *k, const char *line, const char *start)
     buf_deinit(&reply);
 }
 
+static void init_old(struct cluster *c, uint32_t nodes, uint32_t groups)
+{
+    cluster_prepare(c, nodes, groups, 3);
+    for (uint32_t i = 0; i < nodes; i++)
+        c->member[i].config.release_version = OLD, cluster_start(c, i);
+    cluster_settle(c);
+    cluster_run(c, 2000);
+}
+
+static void restart_as(struct cluster *c, uint32_t node, uint8_t version, bool held)
+{
+    if (c->member[node].node) cluster_kill(c, node);
+    c->member[node].config.release_version = version;
+    c->member[node].config.hold_cluster_version = held;
+    cluster_start(c, node);
+}
+
 TEST(a_command_and_acl_rules_that_name_it_wait_for_its_cluster_version)
 {
     static const char rule[] = "ACL SETUSER u +synod|version-gate";
     struct cluster c;
-    cluster_init_held(&c, 3, 1, 3);
+    init_old(&c, 3, 1);
     struct client *k = client_open(&c, 0);
     expect_start(k, "SYNOD VERSION-GATE", "-ERR 'version-gate' is available once all nodes");
     expect_start(k, rule, "-ERR a rule names a command that needs cluster version");
     client_check(k, "ACL SETUSER u +synod|status", "+OK\r\n");
-    for (uint32_t i = 0; i < 3; i++) restart(&c, i, false);
-    assert_true(finish_upgrade(&c));
+    for (uint32_t i = 0; i < 3; i++) restart_as(&c, i, CLUSTER_VERSION, false);
+    cluster_run(&c, 3000);
     k = client_open(&c, 0);
     client_check(k, "SYNOD VERSION-GATE", "+OK\r\n");
     client_check(k, rule, "+OK\r\n");
@@ -149,9 +170,68 @@ TEST(each_connection_sees_either_a_single_server_or_a_cluster)
 
 /* ---- versions below CLUSTER_VERSION_MIN ---- */
 
-#define REMEDY                                                                                     \
-    "`synod export` with the earlier release and load the dump into a new cluster with `synod "    \
-    "import`"
+#define REMEDY "`synod export` with the release that wrote it"
+
+TEST(an_old_cluster_serves_once_a_majority_runs_this_release)
+{
+    struct cluster c;
+    init_old(&c, 3, 4);
+    client_check(client_open(&c, 0), "MSET a 1 b 2 c 3", "+OK\r\n");
+    restart_as(&c, 0, CLUSTER_VERSION, false);
+    cluster_run(&c, 5000);
+    struct client *k = client_open(&c, 0);
+    expect_start(k, "GET a", "-LOADING the cluster's data is being upgraded");
+    expect_start(k, "SYNOD GROUP SPLIT 1", "-LOADING");
+    assert_true(reply_has(k, "INFO", "cluster_health:failing"));
+    assert_true(reply_has(k, "SYNOD STATUS FINDINGS", "until a majority of the nodes runs this"));
+    client_check(client_open(&c, 1), "INCR a", ":2\r\n");
+    assert_int_equal(cluster_version_at(&c, 1), OLD);
+
+    cluster_kill(&c, 2);
+    restart_as(&c, 1, CLUSTER_VERSION, true);
+    cluster_run(&c, 3000);
+    client_check(k, "INCR a", ":3\r\n");
+    assert_int_equal(cluster_version_at(&c, 1), CLUSTER_VERSION_MIN);
+    restart_as(&c, 2, CLUSTER_VERSION, false);
+    cluster_run(&c, 3000);
+    client_check(client_open(&c, 2), "MGET a c", "*2\r\n$1\r\n3\r\n$1\r\n3\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(a_leader_does_no_background_work_before_the_version_has_risen)
+{
+    struct cluster c;
+    struct ring_row meta, row;
+    struct node_group_view before, after;
+    init_old(&c, 5, 5);
+    assert_true(node_ring_row(c.member[0].node, RING_ROW_GROUP, 0, &meta));
+    bool stays_down[5] = {0};
+    uint32_t group = 0;
+    for (int down = 0; down < 2; down++) stays_down[meta.group.config.member[down].node - 1] = true;
+    for (int up = 0; up < 2;) {
+        assert_true(node_ring_row(c.member[0].node, RING_ROW_GROUP, ++group, &row));
+        for (int i = up = 0; i < 3; i++) up += !stays_down[row.group.config.member[i].node - 1];
+    }
+    struct client *k = client_open(&c, 0);
+    for (int i = 0; i < 50; i++)
+        client_sendf(k, "SET k%d v PX 6000", i), client_expect(k, "+OK\r\n");
+    for (uint32_t i = 0; i < 5; i++) cluster_kill(&c, i);
+    cluster_run(&c, 100);
+    for (uint32_t i = 0; i < 5; i++)
+        if (!stays_down[i]) restart_as(&c, i, CLUSTER_VERSION, false);
+    cluster_run(&c, 4000);
+    uint32_t leader = cluster_leader(&c, group);
+    assert_true(node_group(c.member[leader].node, group, &before));
+    cluster_run(&c, 10000);
+    assert_true(node_group(c.member[leader].node, group, &after));
+    assert_int_equal(after.applied, before.applied);
+    for (uint32_t i = 0; i < 5; i++)
+        if (stays_down[i]) restart_as(&c, i, CLUSTER_VERSION, false);
+    cluster_run(&c, 5000);
+    assert_true(node_group(c.member[leader].node, group, &after));
+    assert_true(after.applied > before.applied);
+    cluster_deinit(&c);
+}
 
 TEST(a_node_does_not_start_on_data_of_an_unsupported_version)
 {
@@ -159,11 +239,9 @@ TEST(a_node_does_not_start_on_data_of_an_unsupported_version)
     cluster_init(&c, 1, 2, 1);
     cluster_run(&c, 2000);
     world_enter(c.w, 0);
-    assert_int_equal(internal_save_map_as(c.member[0].node, CLUSTER_VERSION_MIN - 1), 0);
+    assert_int_equal(internal_save_map_as(c.member[0].node, UNREADABLE), 0);
     world_leave(c.w, 0);
     cluster_kill(&c, 0);
-    cluster_expect_refusal(&c, 0, REMEDY);
-    c.member[0].config.hold_cluster_version = true;
     cluster_expect_refusal(&c, 0, REMEDY);
     cluster_deinit(&c);
 }
@@ -177,7 +255,7 @@ TEST(a_node_stops_when_it_receives_a_map_of_an_unsupported_version)
     struct ring_row row;
     assert_true(node_ring_row(c.member[0].node, RING_ROW_SETTINGS, 0, &row));
     row.settings.epoch++;
-    row.settings.cluster_version = CLUSTER_VERSION_MIN - 1;
+    row.settings.cluster_version = UNREADABLE;
     c.member[0].may_exit = true;
     world_enter(c.w, 0);
     internal_apply_row(c.member[0].node, &row);
@@ -190,7 +268,7 @@ TEST(a_peer_of_an_unsupported_version_is_rejected_before_there_is_a_map)
 {
     struct cluster c;
     cluster_prepare(&c, 2, 1, 2);
-    c.member[1].config.cluster_version_max = CLUSTER_VERSION_MIN - 1;
+    c.member[1].config.release_version = OLD;
     for (uint32_t i = 0; i < 2; i++) c.member[i].may_exit = true, cluster_start(&c, i);
     cluster_run(&c, 2000);
     assert_true(node_is_active(c.member[0].node));

@@ -320,7 +320,9 @@ TEST(a_node_that_reaches_one_good_clock_adopts_its_time)
 {
     for (int sign = -1; sign <= 1; sign += 2) {
         struct cluster c;
-        cluster_init_held(&c, 3, GROUPS, 1); /* so that no node relays the broken link */
+        cluster_init(&c, 3, GROUPS, 1);
+        for (uint32_t i = 0; i < 3; i++)
+            c.member[i].config.no_relays = c.member[i].node->config.no_relays = true;
         world_block(c.w, 1, 2, true);
         world_block(c.w, 2, 1, true);
         restart_with_error(&c, 2, sign * YEAR_MS);

@@ -390,11 +390,9 @@ class Nemesis:
         self.wait("a replica is being sent", lambda: sent() > before, pause=0.05)
 
     def episode(self):
-        is_upgraded = all(self.programs[n] == self.env.synod for n in self.members)  # G38 assumes that
-        is_finished = is_upgraded and figure(self.members[0], "cluster_version") >= 27  # G37 assumes that
         self.rng.choice([self.disturb] * 9 + [self.storage_work] * 3 + [self.erasure, self.split_and_merge, self.replace_node] +
-                        [self.copied_machine, self.copied_machine, self.missing_volume] * is_upgraded +
-                        [self.bad_blocks] * 2 * is_finished)()
+                        [self.copied_machine, self.copied_machine, self.missing_volume] +
+                        [self.bad_blocks] * 2)()
 
     def episodes(self):
         """Yields after each episode whether the run may end there. With --before, they begin with a
@@ -413,11 +411,11 @@ class Nemesis:
                 self.episode()
                 yield False
         if new != old:
-            before = figure(self.members[0], "cluster_version")
+            newest = figure(self.members[0], "cluster_version_max")
             with self.span("finished upgrade"):
                 self.administer("upgrade", "finish")
                 self.disturb()
-                self.wait("all nodes use the new formats", lambda: all(before < figure(n, "cluster_version") for n in self.members))
+                self.wait("all nodes use the new formats", lambda: all(figure(n, "cluster_version") == newest for n in self.members))
             yield False
         while True:
             self.episode()

@@ -17,6 +17,7 @@ sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from advice import remedy
 from authority import SHIFT, Authority
 from harness import Skip, expect, main, run, until
+from open_release import unpack
 
 
 def single(env, *args, **how):
@@ -50,11 +51,11 @@ def a_replaced_host_is_removed_with_the_printed_command(env, advice):
 
 @remedy("upgrade-unfinished")
 def an_upgrade_is_finished_with_the_printed_command(env, advice):
-    n = single(env, "--hold-cluster-version")
-    until(30, "the cluster map is written", lambda: n.status()["cluster"]["epoch"])
-    restart(n)
-    n.cluster.wait_ready()
-    advice.expect(n, "Upgrade all nodes")
+    c, _ = unpack(env, "0.13")
+    advice.expect(c.nodes[0].start(), "Upgrade all nodes")
+    for n in c.nodes[1:]:
+        n.start()
+    until(30, "the node serves", lambda: c.nodes[0].do("EXISTS", "absent") == 0)
     advice.run("synod upgrade finish")
 
 

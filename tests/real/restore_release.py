@@ -8,6 +8,8 @@ An archive has a plain backup, an encrypted one and its key. For each backup, a 
 restore point, and read commands with the replies of the original cluster at that point. No reply
 depends on the date: expiry times are absolute and centuries away, and the replies of idempotency
 tokens, which last a day, are not compared.
+
+In the archive 0.12-unfinished, release 0.13 has continued backups of 0.12 without finishing the upgrade.
 """
 import json
 import pathlib
@@ -21,7 +23,7 @@ from harness import Err, Skip, expect, main, require_extension, run, scenario, u
 from restore import SMALL, backed_up_cluster, full_backup, restore, wait_point
 
 ARCHIVES = pathlib.Path(__file__).resolve().parents[1] / "backup"
-RELEASE = "1.0"  # The program writes the formats of this release.
+RELEASE = "1.0.0-rc.1"  # The program writes the formats of this release.
 EXPIRY_MS = 2**43  # in the year 2248
 UNORDERED = ("KEYS", "SMEMBERS", "HKEYS")
 
@@ -40,41 +42,49 @@ def replies_to(node, commands):
 
 def restore_and_compare(env, release, name):
     require_extension("search")
+    folder = pathlib.Path(env.dir, f"{release}-{name}")
     with tarfile.open(ARCHIVES / f"release-{release}.tar.xz") as archive:
-        archive.extractall(env.dir)
-    recorded = json.loads(pathlib.Path(env.dir, f"{name}.json").read_text())
-    source = [f"{env.dir}/{name}", *key_options(env.dir, name)]
+        archive.extractall(folder)
+    recorded = json.loads((folder / f"{name}.json").read_text())
+    source = [f"{folder}/{name}", *key_options(folder, name)]
     run([env.synod, "backup", "verify", "--from", *source], check=True)
     c = env.cluster(nodes=1, groups=2, log_mib=8)
-    c.nodes[0].extra = [*SMALL, *key_options(env.dir, name)]
+    c.nodes[0].extra = [*SMALL, *key_options(folder, name)]
     restore(c, [*source, "--force"], recorded["to_ms"])  # --force accepts a point after this machine's date
     until(60, "the search index is rebuilt", lambda: not isinstance(c.execute("FT.SEARCH", "base", "*", "LIMIT", 0, 0), Err))
     commands, expected = zip(*recorded["reads"])
     for command, wanted, got in zip(commands, expected, replies_to(c.any(), commands)):
         expect(got == wanted, command, f"replied {got[:300]} instead of {wanted[:300]}")
     expect(c.execute("FEED", "LIST") == [], "a restore must drop feeds")
+    c.down()
 
 
-@scenario(backends=("epoll",), tag="ci")
-def a_backup_of_the_first_supported_release_is_restored(env):
-    restore_and_compare(env, "0.13", "plain")
+def restore_both(env, *releases):
+    for release in releases:
+        for name in ("plain", "encrypted"):
+            restore_and_compare(env, release, name)
 
 
-@scenario(backends=("epoll",))
-def an_encrypted_backup_of_the_first_supported_release_is_restored(env):
-    restore_and_compare(env, "0.13", "encrypted")
+@scenario(limit=120, backends=("epoll",), tag="ci")
+def the_backups_of_0_12_are_restored(env):
+    restore_both(env, "0.12")
 
 
-@scenario(backends=("epoll",))
-def a_backup_of_release_1_0_is_restored(env):
+@scenario(limit=120, backends=("epoll",))
+def the_backups_of_0_13_are_restored_also_from_an_unfinished_upgrade(env):
+    restore_both(env, "0.12-unfinished", "0.13")
+
+
+@scenario(limit=120, backends=("epoll",))
+def the_first_backups_of_cluster_version_27_are_restored(env):
     require_extension("bloom")
-    restore_and_compare(env, "1.0", "plain")
+    restore_both(env, "1.0")
 
 
-@scenario(backends=("epoll",), tag="ci")
-def an_encrypted_backup_of_release_1_0_is_restored(env):
+@scenario(limit=120, backends=("epoll",), tag="ci")
+def the_backups_of_1_0_0_rc_1_are_restored(env):
     require_extension("bloom")
-    restore_and_compare(env, "1.0", "encrypted")
+    restore_both(env, "1.0.0-rc.1")
 
 
 # ---- making the archive ----

@@ -3,9 +3,9 @@
 
 Usage: upgrade.py SYNOD [--before OLDER] [--only recorded]
 
-tests/previous_version has a data directory and frames of the oldest supported cluster version, so
-these tests notice a format that changes without a new version. `--only recorded` writes them again.
-The archives named unsupported-N are data directories of older versions.
+tests/previous_version has a data directory of each readable cluster version, and frames of
+CLUSTER_VERSION_MIN, so these tests notice a format that changes without a new version.
+`--only recorded` adds the directory of that version, and writes the frames again.
 
 A loaded cluster is also upgraded node by node, rolled back, and upgraded permanently. The features
 must work throughout, and afterwards on the old data. Without --before, SYNOD with
@@ -19,8 +19,10 @@ import socket
 import sys
 import tarfile
 import threading
+import time
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
+from bank import Bank, recovery_seconds
 from harness import Err, Load, Skip, expect, has_extension, main, run, scenario, until
 from jobkit import Jobs
 
@@ -75,7 +77,9 @@ def is_upgraded(node):
 
 def finish_upgrade(env, node):
     command = [env.synod, "upgrade", "--at", f"{node.host}:{node.port}"]
-    expect(not is_upgraded(node) and "can still be rolled back" in run([*command, "status"], check=True).stdout)
+    is_current = version(node) == version(node, b"cluster_version_max")  # A release need not have new formats.
+    expect(is_upgraded(node) == is_current)
+    expect(("is finished" if is_current else "can still be rolled back") in run([*command, "status"], check=True).stdout)
     until(10, "the upgrade is finished", lambda: "is finished" in run([*command, "finish"]).stdout)
 
 
@@ -196,12 +200,12 @@ def older(env, **kwargs):
     return c
 
 
-@scenario(backends=("epoll",), real_timers=True, tag="ci")
-def the_data_files_and_wal_of_the_previous_version_are_readable(env):
+def open_recorded_directory(env, number):
     c = env.cluster(nodes=1, groups=2, log_mib=8)
-    with tarfile.open(os.path.join(BEFORE, "data.tar.xz")) as data:
+    with tarfile.open(os.path.join(BEFORE, f"data-{number}.tar.xz")) as data:
         data.extractall(c.nodes[0].dir)
     n = c.up().any()
+    until(30, "the node serves", lambda: not isinstance(n.do("DBSIZE"), Err))
     *lasting, (args, _, _) = SAMPLES
     done = tuple(c.execute(*tagged(args, tag)) for tag in ("logged", "flushed"))
     expect(set(done) <= {1, 2}, "a token is kept for a day, after which its request runs once more; got", done)
@@ -213,15 +217,41 @@ def the_data_files_and_wal_of_the_previous_version_are_readable(env):
     expect(done == tuple(c.execute(*tagged(args, tag)) for tag in ("logged", "flushed")))
 
 
-@scenario(backends=("epoll",))
-def data_of_an_unsupported_version_is_refused_with_a_remedy(env):
-    for number in (0, 6, 7, 10, 12, 14, 16, 22):
-        n = env.cluster(nodes=1, groups=2, log_mib=8).nodes[0]
-        with tarfile.open(os.path.join(BEFORE, f"unsupported-{number}.tar.xz")) as data:
-            data.extractall(n.dir)
-        for options in ([], ["--hold-cluster-version"]):
-            done = run([*n.command(), *options], timeout=60)
-            expect(done.returncode == 1 and "`synod export`" in done.stderr and "`synod import`" in done.stderr, number, done.stderr)
+@scenario(backends=("epoll",), real_timers=True, tag="ci")
+def the_data_files_and_wal_of_killed_nodes_of_earlier_releases_are_readable(env):
+    for number in (22, 26, 27):
+        open_recorded_directory(env, number)
+
+
+@scenario(limit=300, backends=("epoll",), real_timers=True, tag="slow")
+def a_cluster_that_is_killed_during_a_merge_a_move_and_transactions_is_upgraded_at_once(env):
+    """--before may be any release whose data is readable."""
+    c = older(env, nodes=4, groups=8, replicas=3, log_mib=8).up()
+    until(30, "the cluster has a map", lambda: c.any().status()["cluster"]["epoch"])
+
+    def voters(group):
+        return [r["node"] for g in c.any().status()["groups"] if g["id"] == group for r in g["replicas"]]
+
+    def await_transfers():
+        before = sum(t.done for t in bank.tellers)
+        until(60, "transfers commit", lambda: bank.fault or sum(t.done for t in bank.tellers) > before + 50)
+    with Bank(c) as bank:
+        await_transfers()
+        expect(do(c.any(), "SYNOD", "GROUP", "MERGE", 1) == 2)
+        until(60, "the groups are on the same nodes", lambda: set(voters(2)) in (set(voters(1)), set()), pause=0.002)
+        c.execute("SYNOD", "GROUP", "MOVE", 5, voters(5)[0], *{1, 2, 3, 4} - set(voters(5)))
+        time.sleep(env.rng.uniform(0, 0.3))  # chooses the step of the merge
+        c.kill_all()
+        c.synod = env.synod
+        for n in c.nodes:
+            n.extra = []
+            n.start()
+        c.wait_ready()
+        await_transfers()
+    c.settled({}, seconds=120)
+    recovery_seconds(bank, c.nodes)
+    bank.check()
+    c.expect_equal_digests()
 
 
 @scenario(limit=300, backends=("epoll",), tag="background", real_timers=True)
@@ -359,14 +389,14 @@ def the_files_and_frames_of_the_previous_version_are_recorded(env):
     if env.options.only != "recorded":
         raise Skip("runs only with --only recorded")
     c = older(env, nodes=1, groups=2, log_mib=8, spares=1).up()
-    n, frames = c.any(), {}
+    n, frames, number = c.any(), {}, version(c.any())
     write(n, "flushed")
     for group in (0, 1):  # a split flushes SST files
         c.execute("SYNOD", "GROUP", "SPLIT", group)
     c.settled({1: (4, 4)}, replicas=1)
     write(n, "logged")
     n.kill()
-    with tarfile.open(os.path.join(BEFORE, "data.tar.xz"), "w:xz") as data:
+    with tarfile.open(os.path.join(BEFORE, f"data-{number}.tar.xz"), "x:xz") as data:
         data.add(n.dir, ".", filter=plain)
     other = c.up().newcomer()
     threading.Thread(target=proxy, args=(other.port + 10000, frames), daemon=True).start()

@@ -385,7 +385,7 @@ TEST(invalid_moves_and_leader_transfers_report_the_cause)
     EXPECT_BEGINS(&w, "synod group transfer 0 9", "ERR node 9 has no voting replica");
     EXPECT_RUN(&w, "synod group transfer 0 3", "OK");
     assert_int_equal(group_of(&w, 0).leader, 3);
-    EXPECT_BEGINS(&w, "synod map target 0 1 1", "ERR node 1 is listed twice");
+    EXPECT_BEGINS(&w, "synod map retarget 0 99 1 1", "ERR node 1 is listed twice");
     EXPECT_BEGINS(&w, "synod group juggle 0", "ERR syntax");
     world_deinit(&w);
 }

@@ -176,30 +176,6 @@ TEST(zrandmember_returns_all_members_in_descending_order)
     world_deinit(&w);
 }
 
-/* world_check rejects every row that 0.13 could not read, until the version rises. */
-TEST(collections_keep_the_format_of_0_13_until_the_upgrade_is_finished)
-{
-    WORLD(w);
-    w.cluster_version = CLUSTER_VERSION_MIN;
-    world_run(&w, "hset packed z 1 a 2 m 3");
-    world_run(&w, "hset tree z 1 a 2");
-    world_run(&w, "hexpire tree 100 fields 1 z");
-    world_run(&w, "sadd set z 1 a");
-    world_run(&w, "sadd numbers 3 1 2");
-    EXPECT_RUN(&w, "sunionstore union set numbers", "5");
-    EXPECT_RUN(&w, "smembers numbers", "['1', '2', '3']");
-
-    w.cluster_version = CLUSTER_VERSION_SERIALS;
-    EXPECT_RUN(&w, "hset packed b 4 z 5", "1");
-    EXPECT_RUN(&w, "hgetall packed", "['a', '2', 'm', '3', 'z', '5', 'b', '4']");
-    EXPECT_RUN(&w, "hset tree b 3", "1");
-    EXPECT_RUN(&w, "httl tree fields 3 z a b", "[100, -1, -1]");
-    EXPECT_RUN(&w, "srem set z", "1");
-    EXPECT_RUN(&w, "sadd set c b 0 a", "3");
-    EXPECT_RUN(&w, "smembers set", "['1', 'a', 'c', 'b', '0']");
-    world_deinit(&w);
-}
-
 TEST(a_scan_of_a_collection_visits_count_elements_or_is_refused, CI)
 {
     static const char *const scans[] = {"sscan s", "hscan h", "zscan z"};

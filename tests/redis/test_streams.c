@@ -442,7 +442,7 @@ TEST(xreadgroup_claim_reads_neither_all_pending_entries_nor_the_deleted_ones, CI
     world_deinit(&w);
 }
 
-TEST(pending_entries_are_indexed_by_time_only_once_all_nodes_can_maintain_that_index)
+TEST(the_index_of_pending_entries_by_time_ends_with_its_group)
 {
     struct bytes words[] = {BYTES("xreadgroup"), BYTES("group"), BYTES("g"),
                             BYTES("c"),          BYTES("claim"), BYTES("5000"),
@@ -451,13 +451,10 @@ TEST(pending_entries_are_indexed_by_time_only_once_all_nodes_can_maintain_that_i
     SCOPED_BUF reply = {0};
     WORLD(w);
     deliver_many(&w, 200);
-    for (uint8_t version = CLUSTER_VERSION_CLAIM - 1; version <= CLUSTER_VERSION_CLAIM; version++) {
-        struct view *v = world_begin(&w);
-        v->cluster_version = version;
-        command_find(&a, NULL)->fn(v, &a, &(struct reply){&reply, 2});
-        assert_int_equal(view_wrote(v), version == CLUSTER_VERSION_CLAIM);
-        world_commit(&w);
-    }
+    struct view *v = world_begin(&w);
+    command_find(&a, NULL)->fn(v, &a, &(struct reply){&reply, 2});
+    assert_true(view_wrote(v));
+    world_commit(&w);
     EXPECT_RUN(&w, "xgroup destroy s g", "1");
     EXPECT_RUN(&w, "xtrim s maxlen 0", "200");
     assert_int_equal(world_rows(&w, KEYS_SUB), 0);

@@ -307,8 +307,7 @@ TEST(several_keys_are_set_in_order_or_not_at_all)
     world_deinit(&w);
 }
 
-#define TOO_LONG                                                                                   \
-    "ERR string exceeds maximum allowed size (512 MiB, or 32 MiB until the cluster is upgraded)"
+#define TOO_LONG "ERR string exceeds maximum allowed size (512 MiB)"
 
 TEST(values_over_512_mib_are_refused_and_change_nothing)
 {

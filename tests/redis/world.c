@@ -16,11 +16,7 @@
 
 void world_init(struct world *w)
 {
-    *w = (struct world){.now_ms = 1700000000000,
-                        .seed = 1,
-                        .position = 1,
-                        .version = 2,
-                        .cluster_version = CLUSTER_VERSION};
+    *w = (struct world){.now_ms = 1700000000000, .seed = 1, .position = 1, .version = 2};
     w->keys_of_slot = mem_zalloc(SLOT_COUNT * sizeof *w->keys_of_slot);
     view_init(&w->view);
 }
@@ -239,7 +235,6 @@ static void evaluate(struct world *w, const struct command *c, const struct cmd_
     source.ctx = w;
     buf_clear(out);
     view_begin(&w->view, &source, w->now_ms, w->seed, w->position << 16, 0, SLOT_COUNT);
-    w->view.cluster_version = w->cluster_version;
     w->view.keys = w->keys;
     w->view.scripts = w->scripts;
     w->view.user = w->user;
@@ -508,18 +503,14 @@ static size_t rows_below(const struct world *w, struct bytes prefix)
     return i - from;
 }
 
-/* Returns the number of fields in a packed hash. Release 0.13 needs their names to ascend. */
-static uint64_t pack_count(const struct world *w, struct bytes pack)
+/* Returns the number of fields in a packed hash. */
+static uint64_t pack_count(struct bytes pack)
 {
     struct reader r = reader_of(pack);
-    struct bytes last = {0};
     uint64_t count = 0;
     for (; reader_remaining(&r); count++) {
-        struct bytes name = reader_blob(&r);
-        assert_true(!count || w->cluster_version >= CLUSTER_VERSION_SERIALS ||
-                    bytes_compare(last, name) < 0);
         (void)reader_blob(&r);
-        last = name;
+        (void)reader_blob(&r);
     }
     assert_false(r.bad);
     return count;
@@ -584,7 +575,6 @@ void world_check(struct world *w)
         uint8_t kind = row_kind(&w->rows[i]), db = kind == KEYS_META ? 0 : kind - KEYS_DB_META;
         assert_true(object_decode(buf_bytes(&w->rows[i].key), buf_bytes(&w->rows[i].value), &o));
         assert_int_equal(o.slot, slot_of(o.key));
-        assert_true(!o.numbered || w->cluster_version >= CLUSTER_VERSION_SERIALS);
         metas += !o.hidden;
         hidden += o.hidden;
         if (!o.hidden) live_bytes += (int64_t)o.live_bytes;
@@ -611,7 +601,7 @@ void world_check(struct world *w)
             continue;
         }
         if (o.objid == 0) {
-            assert_int_equal(pack_count(w, o.string), o.count);
+            assert_int_equal(pack_count(o.string), o.count);
             continue;
         }
         keys_sub(&key, o.slot, o.objid, (struct bytes){0});

@@ -34,14 +34,13 @@ struct world_limits {
 struct world {
     struct world_row *rows; /* Sorted by key. */
     size_t count, capacity;
-    int64_t *keys_of_slot;   /* Live keys per slot, as counted by the commands. */
-    int64_t keys;            /* The sum of keys_of_slot. */
-    int64_t live_bytes;      /* As counted by the commands. */
-    int64_t now_ms;          /* Advanced by the test. */
-    uint64_t seed;           /* Random seed of the next evaluation. */
-    uint64_t position;       /* Position of the next log entry. */
-    uint8_t cluster_version; /* The latest by default. A test may raise it, but not lower it. */
-    uint8_t version;         /* RESP version: 2 (the default) or 3. */
+    int64_t *keys_of_slot;         /* Live keys per slot, as counted by the commands. */
+    int64_t keys;                  /* The sum of keys_of_slot. */
+    int64_t live_bytes;            /* As counted by the commands. */
+    int64_t now_ms;                /* Advanced by the test. */
+    uint64_t seed;                 /* Random seed of the next evaluation. */
+    uint64_t position;             /* Position of the next log entry. */
+    uint8_t version;               /* RESP version: 2 (the default) or 3. */
     struct script_runner *scripts; /* NULL (the default) disables scripts. */
     const struct user *user;       /* The ACL user. NULL (the default) has all permissions. */
     struct world_limits limits;    /* A command that exceeds these returns WORLD_REFUSED. */

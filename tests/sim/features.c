@@ -2,6 +2,7 @@
  * profiles per node, ordered pipelines and the rolling upgrade. */
 #include "node/core/core.h"
 #include "node/core/setting_table.h"
+#include "sim/faults/nemesis.h"
 #include "sim/extension.h"
 #include "sim/members.h"
 #include "sim/regions.h"
@@ -220,6 +221,9 @@ static void draw_profiles(struct sim *s)
 
 /* ---- the rolling upgrade ---- */
 
+/* It leads to an imagined next release, so that it is tested before that release needs it. */
+#define NEXT_VERSION (CLUSTER_VERSION + 1)
+
 static bool all_nodes_are_active(const struct sim *s)
 {
     for (uint32_t i = 0; i < s->nodes; i++) {
@@ -233,7 +237,7 @@ static bool all_nodes_are_active(const struct sim *s)
 static void finish_opened(void *ctx, struct io_conn *c)
 {
     (void)ctx;
-    buf_printf(io_conn_out(c), "CONFIG SET cluster-version %d\r\n", CLUSTER_VERSION);
+    buf_printf(io_conn_out(c), "CONFIG SET cluster-version %d\r\n", NEXT_VERSION);
 }
 
 static size_t finish_answered(void *ctx, struct io_conn *c, struct bytes reply)
@@ -262,23 +266,37 @@ static void try_to_finish_upgrade(struct sim *s)
     world_leave(s->w, s->clients_host);
 }
 
-/* Restarts one node that still offers only CLUSTER_VERSION_MIN. A run without faults waits for the
+/* Restarts one node that still runs this release. A run without faults waits for the
  * previous node to return, as a careful operator does. */
 static void continue_upgrade(void *ctx)
 {
     struct sim *s = ctx;
     const struct node *newest = members_newest_map(s);
-    if (newest && node_cluster_version(newest) == CLUSTER_VERSION)
-        return (void)SIM_COUNT(s, upgrades);
+    if (newest && node_cluster_version(newest) == NEXT_VERSION) return (void)SIM_COUNT(s, upgrades);
     if (s->faults_ended) return;
     world_after(s->w, UPGRADE_STEP_INTERVAL, continue_upgrade, s);
     try_to_finish_upgrade(s);
-    for (uint32_t i = 0; i < s->nodes; i++) s->member[i].config.cluster_version_max = 0;
+    for (uint32_t i = 0; i < s->nodes; i++) s->member[i].config.release_version = NEXT_VERSION;
     if (s->fault_free && !all_nodes_are_active(s)) return;
     for (uint32_t i = 0; i < s->nodes; i++) {
         struct member *m = &s->member[i];
-        if (m->state == MEMBER_UP && !m->stopping && m->node->config.cluster_version_max)
+        if (m->state == MEMBER_UP && !m->stopping && !m->node->config.release_version)
             return nemesis_graceful_restart(s->nemesis, m);
+    }
+}
+
+/* ---- the upgrade from a release below CLUSTER_VERSION_MIN ---- */
+
+/* Stops all nodes wherever they are, and starts them with this release. */
+static void replace_old_release(void *ctx)
+{
+    struct sim *s = ctx;
+    if (members_newest_map(s) && members_newest_map(s)->ring.epoch) SIM_COUNT(s, old_maps);
+    for (struct member *m = s->member; m < s->member + s->nodes; m++) {
+        m->config.release_version = 0;
+        if (m->state != MEMBER_UP) continue;
+        member_kill(m, WORLD_EXIT);
+        nemesis_restart(s->nemesis, m, prng_below(&s->random, 2 * SECOND));
     }
 }
 
@@ -293,8 +311,9 @@ void features_start(struct sim *s, uint64_t fault_phase_ns)
     if (sim_has(s, SIM_WITH_NO_ORDER)) sim_add_setting(s, "ordered-pipelines", "no");
     if (sim_has(s, SIM_WITH_PROFILES)) draw_profiles(s);
     if (!sim_has(s, SIM_WITH_UPGRADE)) return;
-    for (uint32_t i = 0; i < s->nodes; i++)
-        s->member[i].config.cluster_version_max = CLUSTER_VERSION_MIN;
+    bool is_old = !s->fault_free && prng_below(&s->random, 2);
+    for (uint32_t i = 0; i < s->nodes && is_old; i++)
+        s->member[i].config.release_version = CLUSTER_VERSION_MIN - 1;
     uint64_t delay_ns = fault_phase_ns / 20 + prng_below(&s->random, fault_phase_ns / 2);
-    world_after(s->w, delay_ns, continue_upgrade, s);
+    world_after(s->w, delay_ns, is_old ? replace_old_release : continue_upgrade, s);
 }

@@ -145,8 +145,8 @@ bool member_start(struct member *m)
     world_hash_event(s->w, 'S', m->host, m->node != NULL);
     if (m->node && !dead) {
         job_workload_lower_limits(s, m->node);
-        /* This limit causes releases and back pressure, which need the present cluster version. */
-        if (hash_mix(s->options.seed ^ 0x72656365697074) % 3 == 0 && !sim_has(s, SIM_WITH_UPGRADE))
+        /* This limit causes releases and back pressure. */
+        if (hash_mix(s->options.seed ^ 0x72656365697074) % 3 == 0)
             receipts_set_limit(m->node, 64u << 10);
         m->state = MEMBER_UP;
         return true;

@@ -96,7 +96,7 @@ enum sim_feature {
     SIM_WITH_LAYOUT,       /* the cluster chooses its number of groups */
     SIM_WITH_RESHAPE,      /* the operator splits and merges groups in quick succession */
     SIM_WITH_ELASTIC,      /* nodes join and leave, and the operator sends all kinds of commands */
-    SIM_WITH_UPGRADE,      /* the nodes restart one by one, to upgrade from CLUSTER_VERSION_MIN */
+    SIM_WITH_UPGRADE,      /* the nodes change their release, one by one or all at once */
     SIM_WITH_PROFILES,     /* the nodes have different sizes and limits */
     SIM_WITH_NO_FAULTS,    /* see sim.fault_free */
     SIM_WITH_NO_ORDER,     /* the setting ordered-pipelines no */
@@ -169,6 +169,8 @@ struct sim_options {
     X(reset_storm) X(frozen_node) X(sick_leader) X(sick_leader_noticed)                            \
     /* rolling upgrades that raised the cluster version */                                         \
     X(upgrades)                                                                                    \
+    /* stops of all nodes that found the map with a version below CLUSTER_VERSION_MIN */           \
+    X(old_maps)                                                                                    \
     /* starts of nodes with encryption; restarts that turned it on, or changed the master key */   \
     X(encrypted_starts) X(encryption_turned_on) X(key_rotations)                                   \
     /* groups and nodes that took the position of one that was merged away or removed */           \
@@ -252,7 +254,7 @@ struct sim_options {
     X(feed_runs) X(feed_events) X(feed_snapshot_events) X(feed_expired) X(feed_evicted)            \
     X(feed_flushed) X(feed_gaps) X(feed_overflows) X(feed_copies)                                  \
     X(feed_edits) X(feed_key_copies)                                                               \
-    X(feed_ends) X(feed_ends_expired) X(feed_ends_undone) X(feed_ends_upgraded)                    \
+    X(feed_ends) X(feed_ends_expired) X(feed_ends_undone)                                          \
     X(feed_ends_audits)                                                                            \
     /* counters of optional client workloads; a name in _runs counts the runs that had one */      \
     X(bank_runs) X(transfers) X(audits) X(pairs) X(bank_rejected) X(bank_unknown) X(list_runs)     \

@@ -129,13 +129,10 @@ static void put_small_and_large(struct engine *e, const char *small, const char 
     ingest(e, rows, COUNT_OF(rows), (struct engine_source){0});
 }
 
-TEST(a_read_loads_no_large_neighbour_once_rows_are_divided)
+TEST(a_read_loads_no_large_neighbour)
 {
     struct store s;
     store_init(&s, (struct engine_rocks_options){0});
-    put_small_and_large(s.engine, "a", "d");
-    assert_true(bytes_for_passing(s.engine, "b", "c") >= LARGE_BYTES);
-    engine_divide_rows(s.engine);
     put_small_and_large(s.engine, "e", "h");
     assert_true(bytes_for_passing(s.engine, "f", "g") < PIECES_ROW_BYTES);
     store_reopen(&s);
@@ -148,7 +145,7 @@ TEST(a_divided_row_misses_the_cache_until_it_is_loaded_and_counts_for_its_range)
 {
     struct store s;
     SCOPED_BUF got = {0}, expected = {0};
-    store_init(&s, (struct engine_rocks_options){.row_bytes_max = PIECES_ROW_BYTES});
+    store_init(&s, (struct engine_rocks_options){0});
     put_small_and_large(s.engine, "a", "b");
     assert_int_equal(engine_get(s.engine, BYTES("a"), true, &got), ENGINE_FOUND);
     assert_int_equal(engine_get(s.engine, BYTES("b"), false, &got), ENGINE_MISS);
@@ -172,7 +169,7 @@ TEST(a_large_row_keeps_other_threads_waiting_until_its_reader_has_accounted_for_
     struct store s;
     pthread_t other;
     void *found;
-    store_init(&s, (struct engine_rocks_options){.row_bytes_max = PIECES_ROW_BYTES});
+    store_init(&s, (struct engine_rocks_options){0});
     put_small_and_large(s.engine, "a", "b");
     s.options.cache_bytes = LARGE_BYTES / 2;
     store_reopen(&s);
@@ -228,7 +225,7 @@ TEST(damaged_pieces_fail_their_reads_and_are_reported_and_repaired_as_their_rows
     struct engine_damage damage = {0};
     SCOPED_BUF got = {0};
     struct row rows[] = {{BYTES("k\0a"), {1, LARGE_BYTES}}, {BYTES("k\0b\0"), {2, LARGE_BYTES}}};
-    store_init(&s, (struct engine_rocks_options){.row_bytes_max = PIECES_ROW_BYTES});
+    store_init(&s, (struct engine_rocks_options){0});
     ingest(s.engine, rows, COUNT_OF(rows), (struct engine_source){0});
     put_large(s.engine, "other", 3);
     each_file(&s, damage_if_two_rows, NULL);
@@ -346,7 +343,7 @@ TEST(a_file_with_rows_and_pieces_is_read_replaced_and_scrubbed_correctly)
     struct store s;
     struct engine_damage damage = {0};
     SCOPED_BUF got = {0};
-    store_init(&s, (struct engine_rocks_options){.row_bytes_max = PIECES_ROW_BYTES});
+    store_init(&s, (struct engine_rocks_options){0});
     struct row rows[] = {
         {BYTES("a"), {1, LARGE_BYTES}}, {BYTES("b"), {2, LARGE_BYTES}}, {BYTES("c"), {3, 10}}};
     ingest(s.engine, rows, COUNT_OF(rows), (struct engine_source){0});

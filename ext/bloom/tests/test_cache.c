@@ -80,16 +80,3 @@ TEST(an_unused_cache_is_freed, CI)
     client_check(k, "BF.EXISTS f a", PRESENT);
     cluster_deinit(&c);
 }
-
-TEST(filters_wait_for_the_end_of_an_upgrade)
-{
-    struct cluster c;
-    SCOPED_BUF storage = {0};
-    cluster_init_held(&c, 1, 1, 1);
-    struct client *k = client_open(&c, 0);
-    client_sendf(k, "BF.ADD f a");
-    client_sendf(k, "EVAL \"return redis.call('bf.add', KEYS[1], 'a')\" 1 f");
-    for (int i = 0; i < 2; i++) assert_int_equal(client_reply(k, &storage).data[0], '-');
-    client_check(k, "EXISTS f", ABSENT);
-    cluster_deinit(&c);
-}

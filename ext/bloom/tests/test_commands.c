@@ -160,16 +160,6 @@ TEST(a_header_is_rejected_unless_redis_would_load_it_again)
     world_deinit(&w);
 }
 
-TEST(no_filter_is_restored_while_a_node_of_the_last_release_may_run)
-{
-    WORLD(w);
-    SCOPED_BUF dump = module_dump();
-    w.cluster_version = CLUSTER_VERSION_MIN;
-    assert_true(strstr(restore(&w, "k", buf_bytes(&dump)), "ERR"));
-    EXPECT_RUN(&w, "exists k", "0");
-    world_deinit(&w);
-}
-
 /* ---- a flat array as the model ---- */
 
 /* Adds the item to the model's only part. Returns true if it was absent. */

@@ -72,7 +72,7 @@ const findingTable = (rows) => table("Findings", rows, (row, index) => `${row.id
 
 export const findingCard = () => card("Findings", "As in synod doctor", show(findings, ({ rows, missing }) => [
   missing.length > 0 && h("p.problem", null, badge("plain", "Unchecked"),
-    ` ${nodesText(missing)} sent no findings, because of an older release, a delay or this user's rights.`),
+    ` ${nodesText(missing)} sent no findings, because of a delay or this user's rights.`),
   rows.length ? findingTable(rows.slice(0, ROWS_MAX)) : empty("There is no finding."),
   rows.length > ROWS_MAX && h("p.problem.more", null, `synod doctor lists ${rows.length - ROWS_MAX} more.`),
 ]));

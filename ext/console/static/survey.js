@@ -33,7 +33,7 @@ export async function fetchDatabases() {
     throw error;
   }
   if (sum(reports, (report) => report.slots) !== SLOTS)
-    throw new ReplyError("The leader of some group sent no report. It is down, or runs an older release.");
+    throw new ReplyError("The leader of some group sent no report. It may be down.");
   const all = reports.flatMap((report) => report.databases);
   return [...new Set(all.map(({ db }) => db))].sort((a, b) => a - b).map((db) => {
     const parts = all.filter((part) => part.db === db);

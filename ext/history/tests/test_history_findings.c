@@ -33,8 +33,6 @@ TEST(past_trouble_is_mentioned_for_six_hours_even_after_a_restart)
 {
     struct remedy r = {.c = &r.own};
     remedy_prepare(&r, 2);
-    for (uint32_t i = 0; i < 2; i++)
-        r.c->member[i].config.cluster_version_max = CLUSTER_VERSION_MIN;
     remedy_boot(&r);
     struct client *k = client_open(r.c, 0);
     for (int s = 0; s < 16; s++) client_sendf(k, "KEYS 0"), cluster_run(r.c, 1000);

@@ -276,8 +276,7 @@ static bool lifts_limit(const struct node *n, const struct cmd_args *a)
         for (uint32_t k = i + 1; k < a->count && k <= i + 1 + is_limit; k++)
             if (bytes_to_i64(a->v[k], &number) && number > greatest) greatest = number;
     }
-    return greatest > SEARCH_LIMIT_MAX && (uint64_t)greatest <= search_config_results_max(n) &&
-           node_cluster_version(n) >= SEARCH_CLUSTER_VERSION_UNLIMITED;
+    return greatest > SEARCH_LIMIT_MAX && (uint64_t)greatest <= search_config_results_max(n);
 }
 
 /* Adds the options that follow from the client and the settings, before all others. valkey-glide

@@ -1433,18 +1433,3 @@ TEST(search_max_search_results_lifts_the_limit_of_a_page)
     run_multi(&f, "FT.AGGREGATE ix * SORTBY 1 @n MAX 2147483647", "$1\r\nn\r\n$1\r\n1");
     tear_down(&f);
 }
-
-TEST(definitions_and_requests_that_older_nodes_lack_wait_for_the_upgrade)
-{
-    struct fixture f = {0};
-    cluster_init_held(&f.c, 1, GROUPS, 1);
-    f.k = client_open(&f.c, 0);
-    client_check(f.k, CREATE, OK);
-    expect_reply(&f, "FT.CREATE i SCHEMA v VECTOR FLAT 6 TYPE INT8 DIM 1 DISTANCE_METRIC L2",
-                 "upgrade finish");
-    expect_reply(&f, "FT.ALTER ix SCHEMA ADD w VECTOR FLAT 6 TYPE UINT8 DIM 1 DISTANCE_METRIC L2",
-                 "upgrade finish");
-    expect_reply(&f, "FT.HYBRID ix SEARCH oak VSIM @v abcd", "upgrade finish");
-    expect_reply(&f, "FT.TAGVALS ix t", "upgrade finish");
-    tear_down(&f);
-}

@@ -91,7 +91,7 @@ struct link_mark {
 };
 
 /* Returns a number that identifies a stream, given the field `origin` of XINFO STREAM or of an
- * event, or 0 if a source of 0.13 has sent no such field. */
+ * event, or 0 if there is no such field. */
 uint64_t link_origin(const struct client_reply *origin);
 
 /* The digest with which 0.13 marks a stream that vanished with `entries` entries before its first

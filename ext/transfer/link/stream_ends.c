@@ -16,7 +16,6 @@
 
 struct feed_info {
     uint64_t created_ms; /* 0 if the link cannot use the feed */
-    bool is_unsupported; /* The source is too old for it. */
     char problem[SOURCE_ERROR_MAX / 2];
 };
 
@@ -47,11 +46,6 @@ static const struct client_reply *receive(struct link *l)
     const struct client_reply *r = link_receive(l, &l->from, ACTION);
     bool may_pass = retry_client_is_transient(r) && client_reply_code(r) != ERROR_OOM;
     return may_pass ? (link_reject(l, &l->from, r, ACTION), NULL) : r;
-}
-
-static bool has_text(const struct client_reply *r, const char *part)
-{
-    return r->text.size && memmem(r->text.data, r->text.size, part, strlen(part));
 }
 
 static bool has_state(const struct client_reply *info, const char *state)
@@ -86,13 +80,6 @@ static const struct client_reply *create_feed(struct link *l, bool drops_first)
     return receive(l);
 }
 
-/* Returns true if FEED CREATE has failed because the source has not finished its upgrade from 0.13.
- */
-static bool is_unsupported(const struct client_reply *error)
-{
-    return has_text(error, "ERR syntax error") || has_text(error, "needs cluster version");
-}
-
 static bool find_feed(struct link *l, struct feed_info *info)
 {
     *info = (struct feed_info){0};
@@ -105,10 +92,7 @@ static bool find_feed(struct link *l, struct feed_info *info)
         (has_overflowed || client_reply_code(r) == ERROR_NOFEED) &&
         !(r = create_feed(l, has_overflowed)))
         return false;
-    if (r->type == CLIENT_ERROR) {
-        info->is_unsupported = is_unsupported(r);
-        return note_problem(info, r->text);
-    }
+    if (r->type == CLIENT_ERROR) return note_problem(info, r->text);
     int64_t db = link_field(r, "db")->integer;
     if (has_state(r, "overflowed")) return note_problem(info, BYTES("it has overflowed"));
     if (!link_field(r, "streamends")->integer || (db >= 0 && (uint64_t)db != l->db) ||
@@ -139,23 +123,16 @@ static bool report_gap(struct link *l, struct link_ends *e, const char *cause, c
     return true;
 }
 
-/* A link does not stop at an old source, because that would break a rolling upgrade. */
 static bool continue_unwatched(struct link *l, struct link_ends *e, struct link_checkpoint *next,
                                const struct feed_info *info)
 {
     e->open_at_ms = clock_ms() + RETRY_MS;
-    if (info->is_unsupported)
-        (void)link_fail(l, LINK_STOP,
-                        "the source cannot report streams that end before their delivery until it "
-                        "has run `synod upgrade finish`");
-    else
-        (void)link_fail(
-            l, LINK_STOP,
-            "cannot use the feed %s, which reports streams that end before their "
-            "delivery: %s; let the link read a feed from `FEED CREATE %s MATCH %.80s DB "
-            "%d STREAMENDS`, or add --on-gap skip",
-            l->ends_feed, info->problem, l->ends_feed, l->streams, (int)l->db);
-    if (!l->skips_gaps && !info->is_unsupported) return false;
+    (void)link_fail(l, LINK_STOP,
+                    "cannot use the feed %s, which reports streams that end before their "
+                    "delivery: %s; let the link read a feed from `FEED CREATE %s MATCH %.80s DB "
+                    "%d STREAMENDS`, or add --on-gap skip",
+                    l->ends_feed, info->problem, l->ends_feed, l->streams, (int)l->db);
+    if (!l->skips_gaps) return false;
     if (next->created_ms == UNWATCHED_MS) return true;
     link_log(l, LOG_LEVEL_WARN, "%s", l->error);
     e->gap = "unwatched";

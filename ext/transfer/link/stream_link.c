@@ -693,36 +693,6 @@ static bool read_anchor_sha(struct link *l, struct bytes key, const struct link_
     return true;
 }
 
-/* Does the work of trim_script at a source of 0.13, whose full disk rejects scripts. WATCH makes
- * the check and the trim atomic, and seldom fails because that source rejects XADD too. Returns the
- * reply of XTRIM, an error, nil if the stream has changed, or NULL if the connection must end. */
-static const struct client_reply *trim_watched(struct link *l, struct bytes key,
-                                               const struct forwarded *f, const char *count)
-{
-    static const char action[] = "trim the stream";
-    char id[LINK_ID_MAX];
-    struct link_stream_view v;
-    struct stream_id at = f->mark.position;
-    LINK_SEND(&l->from, BYTES("WATCH"), key);
-    const struct client_reply *r = link_receive(l, &l->from, action);
-    if (!r || r->type == CLIENT_ERROR) return r;
-    send_info(&l->from, key, bytes_str(link_id_text(at, id)));
-    send_newest(&l->from, key, at);
-    LINK_SEND(&l->from, BYTES("MULTI"));
-    if (!(r = link_receive(l, &l->from, action)) || !parse_info(l, &l->from, r, &v) ||
-        !receive_newest(l, &l->from, &at, &v.anchor) || !link_reply(l, &l->from, action))
-        return NULL;
-    bool trims = (v.anchor == f->mark.digest && v.added - v.after == f->mark.entries);
-    if (trims)
-        LINK_SEND(&l->from, BYTES("XTRIM"), key, BYTES("MINID"), BYTES("~"),
-                  bytes_str(link_id_text(f->trim_due, id)), BYTES("LIMIT"), bytes_str(count),
-                  BYTES("ACKED"));
-    LINK_SEND(&l->from, BYTES("EXEC")); /* An empty transaction only ends the WATCH. */
-    if (trims && !link_receive(l, &l->from, action)) return NULL;
-    r = link_receive(l, &l->from, action);
-    return !r || r->type == CLIENT_ERROR ? r : link_item(r, 0);
-}
-
 /* Removes the delivered entries. The check and the trim are atomic, because a new stream may have
  * lower ids. They are one request, so that no lock is held during a round trip. */
 static bool trim_source(struct stream_link *s, uint32_t number)
@@ -742,7 +712,6 @@ static bool trim_source(struct stream_link *s, uint32_t number)
                   bytes_of(sha, sizeof sha), bytes_str(link_id_text(f->trim_due, due)),
                   bytes_str(count));
         const struct client_reply *r = link_receive(l, &l->from, "trim the stream");
-        if (client_reply_code(r) == ERROR_OOM) r = trim_watched(l, key, f, count);
         if (!r) return false;
         if (r->type == CLIENT_ERROR && f->trim_count > 1) {
             f->trim_count = (f->trim_count + 7) / 8;

@@ -27,8 +27,6 @@
 #define RETRY_MS         500
 /* A server that restarts from its last dump needs old events. Redis saves hourly by default. */
 #define TRIM_AFTER_MS (2 * 3600 * 1000)
-/* The mirror of release 0.13 rejects a checkpoint with a trim, so a rollback must be impossible. */
-#define CLUSTER_VERSION_STORED_TRIM 27
 
 /* The header of an event in the window. Its step follows. */
 struct held_event {
@@ -51,7 +49,6 @@ struct mirror_reader {
     struct stream_id last;              /* The last entry that was read. */
     uint64_t marker_ms, marker_read_ms; /* The newest marker, and clock_ms() at its arrival. */
     uint64_t read_count;
-    bool stores_trim;
 
     struct copy copy[2 * MIRROR_KEYS_MAX]; /* The index is the token minus first_token. */
     size_t copies, awaited, held;
@@ -417,7 +414,7 @@ static bool commit_and_plan_trim(struct mirror *m, const struct mirror_batch *b,
     struct link_trim trim = m->trim;
     struct stream_id due =
         link_stream_plan_trim(&trim, next.position, (uint64_t)clock_wall_ms(), TRIM_AFTER_MS);
-    if (m->reader->stores_trim) next.trim = trim;
+    next.trim = trim;
     if (!mirror_commit(m, b, next)) return false;
     m->trim = trim;
     if (!stream_id_is_zero(due)) m->registration.trim_due = due;
@@ -475,15 +472,6 @@ static bool commit_step(struct mirror *m, enum mirror_step step, struct mirror_c
     return good;
 }
 
-/* Returns 0 if the user may not run INFO. */
-static uint64_t read_cluster_version(struct mirror *m)
-{
-    uint64_t version;
-    const struct client_reply *r = sides_call(m->sides, "INFO server");
-    return r && link_number_parse(source_info_field(r->text, "cluster_version"), &version) ? version
-                                                                                           : 0;
-}
-
 static bool open_reader(struct mirror *m, const struct mirror_checkpoint *c)
 {
     struct mirror_reader *f = m->reader = mem_zalloc(sizeof *f);
@@ -492,7 +480,6 @@ static bool open_reader(struct mirror *m, const struct mirror_checkpoint *c)
     f->marker_ms = c->complete_ms;
     f->marker_read_ms = clock_ms();
     f->read_count = 16;
-    f->stores_trim = read_cluster_version(m) >= CLUSTER_VERSION_STORED_TRIM;
     if (c->trim.ms) m->trim = c->trim;
     if (getrandom(&f->first_token, sizeof f->first_token, 0) != sizeof f->first_token)
         return mirror_fail(m, MIRROR_STOP, "cannot get random numbers from the kernel");

@@ -167,21 +167,6 @@ def a_link_that_cannot_know_which_streams_have_ended_stops_or_records_a_gap(env)
 
 
 @scenario(limit=60)
-def a_source_that_has_not_finished_its_upgrade_is_forwarded_with_one_gap(env):
-    site, centre = start(env, 1, extra=lambda n: ["--hold-cluster-version"])[0], start(env, 1)[0]
-    add(site, "d:a", [1])
-    link = Link(env, site, centre, "--streams", "d:*")
-    expect("upgrade finish" in link.once())
-    add(site, "d:a", [2]), link.once()
-    site.kill(), site.extra.remove("--hold-cluster-version"), site.start().cluster.wait_ready()
-    run([env.synod, "upgrade", "finish", "--at", f"{site.host}:{site.port}"], check=True)
-    add(site, "d:a", [3]), link.once()
-    add(site, "d:a", range(4, 900)), link.once()  # An old stream changes its encoding.
-    add(site, "d:a", [0]), do(site, "DEL", "d:a"), link.once("--accept-gap")
-    expect(values(centre, "d:a") == list(range(1, 900)) and gaps(centre, "d:*") == [("d:*", "unwatched", 0), ("d:a", "deleted", 1)], gaps(centre, "d:*"))
-
-
-@scenario(limit=60)
 def a_stream_with_the_counters_of_its_predecessor_is_recognized_after_a_gap(env):
     site, centre = start(env, 2)
     link = Link(env, site, centre, "--stream", "s")
@@ -262,13 +247,11 @@ def a_source_with_a_full_disk_is_trimmed_unless_its_stream_has_been_replaced(env
         def _pass(self, data, to, first):
             if f"\r\n{key}\r\n".upper().encode() in data[:32]:
                 leave_free(site, 100), do(site, "DEL", key), add(site, key, range(1000), id_="1-*"), leave_free(site, 2)
-            if key not in ("eval", "script"):  # a source of 0.13 rejects the script
-                data = data.replace(b"local key, at = KEYS[1], ARGV[1]", b"do return {err = 'OOM full'} end")
             super()._pass(data, to, first)
 
     centre, site = start(env, 1)[0], start_on_tmpfs(env)
-    user = login(env, site, "from", "u", "~*", *"+role +multi +exec +xinfo +xread +xrange +xrevrange +xtrim +eval +watch".split())
-    keys = "eval", "script", "watch", "xtrim", "plain"  # a stream is replaced just before the command that has its name
+    user = login(env, site, "from", "u", "~*", *"+role +multi +exec +xinfo +xread +xrange +xrevrange +xtrim +eval".split())
+    keys = "eval", "plain"  # a stream is replaced just before the command that has its name
     for key in keys:
         add(site, key, range(1000), id_="5-*")
         Link(env, site, centre, "--stream", key, "--trim-after", "1h").once()
@@ -277,7 +260,7 @@ def a_source_with_a_full_disk_is_trimmed_unless_its_stream_has_been_replaced(env
     for key in keys:
         log = Link(env, Replacing(env, site.address), centre, "--stream", key, "--trim-after", "1h", *user).once()
         left = entries(site, key)
-        expect(len(left) < 200 if key in ("script", "plain") else left and left[0][0] == b"1-0", key, len(left), log)
+        expect(len(left) < 200 if key == "plain" else left and left[0][0] == b"1-0", key, len(left), log)
 
 
 @scenario(limit=120, tag="slow")

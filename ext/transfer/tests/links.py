@@ -399,7 +399,7 @@ def a_stream_link_recovers_from_lost_writes_or_stops_with_a_remedy(env):
 @scenario(limit=120, tag="background")
 def trimming_counts_from_delivery_and_spares_consumer_groups(env):
     site, centre = start(env, 2)
-    user = login(env, site, "from", "link", "~s", *"+role +multi +exec +xinfo +xread +xrange +xrevrange +xtrim +eval +watch".split())
+    user = login(env, site, "from", "link", "~s", *"+role +multi +exec +xinfo +xread +xrange +xrevrange +xtrim +eval".split())
     link = Link(env, site, centre, "--stream", "s", "--trim-after", "1h", *user)
     for i in range(1, 11):
         do(site, "XADD", "s", f"{i}-1", "n", i)

@@ -62,7 +62,7 @@ TEST(a_stream_with_another_origin_does_not_continue_even_if_all_else_matches)
     struct link_mark m = {.position = {10}, .entries = 10, .origin = 5};
     struct link_stream_view v = {12, 2, {12}, {0}, 0, 2, 5};
     assert_int_equal(link_stream_check(&m, &v), LINK_CONTINUES);
-    v.origin = 0; /* from a node of 0.13 */
+    v.origin = 0;
     assert_int_equal(link_stream_check(&m, &v), LINK_CONTINUES);
     v.origin = 6;
     assert_int_equal(link_stream_check(&m, &v), LINK_REPLACED);

@@ -69,12 +69,9 @@ static void print_hold(struct client *c)
     struct cluster_status o;
     char error[256];
     if (!status_fetch(&o, c, error, sizeof error)) return;
-    if (o.hold_ms)
-        printf("this lasts for %lld minutes, unless a failure, a drain or a rule for zones forbids "
-               "it\n",
-               (long long)o.hold_ms / 60000);
-    else
-        puts("the balancer may undo this at any time, until you run `synod upgrade finish`");
+    printf("this lasts for %lld minutes, unless a failure, a drain or a rule for zones forbids "
+           "it\n",
+           (long long)o.hold_ms / 60000);
     status_free(&o);
 }
 

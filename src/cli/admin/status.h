@@ -24,8 +24,7 @@
  *                  a node that is down for longer is replaced
  *   absence_limit_ms
  *                  a node that returns sooner catches up from the log, at the recent write rate
- *   hold_ms        how long an operator's move or transfer lasts; absent until the upgrade from
- *                  0.13 is finished
+ *   hold_ms        how long an operator's move or transfer lasts
  *   moves_max      the most replicas that one host sends or receives at once
  *   colocate       the colocation rules, separated by commas, or "none" (optional)
  *   layout         an object about the number of groups (docs/how-to/scale.md), with:

@@ -94,7 +94,7 @@ struct status_zones {
 struct cluster_status {
     char cluster[20], version[20], state[16], summary[400];
     int64_t election_patience_ms;
-    int64_t hold_ms; /* 0 if the cluster version has no holds. */
+    int64_t hold_ms;
     int64_t epoch, self, replicas, dead_node_timeout_ms, moves_max; /* -1 if not reported. */
     int64_t absence_limit_ms;                                       /* Likewise. */
     /* The Unix time at which the replying node's TLS certificate expires; 0 without a

@@ -96,8 +96,7 @@ static json_t *copy_figures(json_t *j)
 
 /* ---- INFO and CONFIG ---- */
 
-/* An older node prints an error code as a script has chosen it, so the part of a code after a colon
- * can appear in the value. */
+/* A script chooses its error code, so no part of one may pass as the value. */
 static bool is_error_count(const char *value)
 {
     if (!bytes_starts_with(bytes_str(value), "count=")) return false;

@@ -92,7 +92,7 @@ static void add_unchecked(struct report *r, const struct survey_node *n, uint32_
     report_add(r, e, n);
 }
 
-/* An older node, or one that permits only INFO, still reports the state of the cluster. */
+/* A node that permits only INFO still reports the state of the cluster. */
 static void add_state(struct report *r, const struct survey_node *n)
 {
     const char *state = survey_text(survey_cluster(n), "state");

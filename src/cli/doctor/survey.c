@@ -50,15 +50,6 @@ static json_t *decode_json(const struct client_reply *r)
     return json_loadb((const char *)r->text.data, r->text.size, 0, NULL);
 }
 
-/* An older node ignores the argument FINDINGS, and sends its status. */
-static json_t *decode_findings(const struct client_reply *r)
-{
-    json_t *j = decode_json(r);
-    if (json_object_get(j, "findings")) return j;
-    json_decref(j);
-    return NULL;
-}
-
 static void set_text(json_t *object, struct bytes name, struct bytes value)
 {
     json_object_setn_new(object, (const char *)name.data, name.size, text_json(value));
@@ -93,7 +84,7 @@ static const struct {
     json_t *(*decode)(const struct client_reply *r);
 } parts[SURVEY_PARTS] = {
     [PART_STATUS] = {"SYNOD STATUS", "+synod|status", decode_json},
-    [PART_FINDINGS] = {"SYNOD STATUS FINDINGS", "+synod|status or +info", decode_findings},
+    [PART_FINDINGS] = {"SYNOD STATUS FINDINGS", "+synod|status or +info", decode_json},
     [PART_INFO] = {"INFO all", "+info", decode_info},
     [PART_CONFIG] = {"CONFIG GET *", "+config|get", decode_pairs},
     [PART_RECENT] = {"SYNOD HISTORY FROM -600000 STEP 10000", "+synod|history", decode_json},

@@ -20,6 +20,7 @@
 #include "cli/server/security.h"
 #include "cli/server/start_check.h"
 #include "host/host.h"
+#include "node/cluster/map_file.h"
 #include "node/core/event_log.h"
 #include "node/core/setting_table.h"
 #include "node/node.h"
@@ -513,7 +514,8 @@ static bool open_host_and_engine(struct server *s, const struct server_options *
     if (o->lanes.count) lanes_shared_ports(o, host.shared_ports);
     s->host = host_new(&host, error, error_size);
     if (!s->host || !restore_dir_check_complete(host_io(s->host), o->data_dir, error, error_size) ||
-        !encryption_open(&s->encryption, host_io(s->host), error, error_size))
+        !encryption_open(&s->encryption, host_io(s->host), error, error_size) ||
+        !map_file_check_version(host_io(s->host), s->encryption.keyring, error, error_size))
         return false;
     if (!quarantine_if_rolled_back(host_io(s->host), o->data_dir, log_line, error, error_size))
         return false;
@@ -592,14 +594,11 @@ static struct engine *open_scratch_engine(void *ctx, struct object_error *error)
 {
     struct server *s = ctx;
     close_scratch_engine(s, NULL);
-    struct engine *e =
-        engine_rocks_open(&(struct engine_rocks_options){.path = s->scratch_path,
-                                                         .cache_bytes = 1u << 20,
-                                                         .keyring = s->encryption.keyring,
-                                                         .small_reserve = true},
-                          error->text, sizeof error->text);
-    if (e) engine_divide_rows(e); /* No other build opens this store. */
-    return e;
+    return engine_rocks_open(&(struct engine_rocks_options){.path = s->scratch_path,
+                                                            .cache_bytes = 1u << 20,
+                                                            .keyring = s->encryption.keyring,
+                                                            .small_reserve = true},
+                             error->text, sizeof error->text);
 }
 
 /* The result borrows from `s` and `o`. */

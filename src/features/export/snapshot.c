@@ -89,17 +89,11 @@ static const struct user *restricted_user(const struct client *c, const struct c
     return NULL;
 }
 
-/* Sets *owner to the id of a restricted user, or to 0. Returns false after writing an error. */
-static bool get_owner(const struct local_context *l, uint32_t *owner)
+/* Returns the id of a restricted user, or 0. */
+static uint32_t owner_of(const struct local_context *l)
 {
     const struct user *u = restricted_user(l->c, l->cmd);
-    *owner = u ? u->id : 0;
-    if (!u || l->n->ring.cluster_version >= CLUSTER_VERSION_OWNERS) return true;
-    reply_failf(l->out, FAILURE_NOPERM,
-                "User %s has no permissions to read all keys, which snapshots need before cluster "
-                "version %d; run synod upgrade finish",
-                u->name, CLUSTER_VERSION_OWNERS);
-    return false;
+    return u ? u->id : 0;
 }
 
 /* Returns false after writing an error. A scan that skipped forbidden keys instead would give a
@@ -170,14 +164,13 @@ static void send_lookup(struct local_context *l, const char *verb, uint64_t ttl_
                                        struct reply *out))
 {
     uint64_t snapshot_id;
-    uint32_t owner = 0;
+    if (!get_name(l->a, &snapshot_id, l->out)) return;
     bool changes = strcmp(verb, "GET") != 0;
-    if (!get_name(l->a, &snapshot_id, l->out) || (changes && !get_owner(l, &owner))) return;
-    const struct user *u = restricted_user(l->c, l->cmd);
+    uint32_t owner = changes ? owner_of(l) : 0;
     struct snapshot_lookup *q = mem_zalloc(sizeof *q);
     SCOPED_BUF numbers = {0};
     *q = (struct snapshot_lookup){l->n, new_request(l->c, l->cmd, l->a), snapshot_id, handle,
-                                  u ? u->id : 0};
+                                  owner_of(l)};
     buf_u64(&numbers, snapshot_id);
     if (ttl_ms) buf_u64(&numbers, ttl_ms);
     buf_u64(&numbers, owner);
@@ -277,11 +270,9 @@ static void on_list_reply(void *ctx, struct parsed_reply got)
 
 void snapshot_list_command(struct local_context *l)
 {
-    uint32_t owner;
-    if (!get_owner(l, &owner)) return;
     struct snapshot_lookup *q = mem_zalloc(sizeof *q);
     *q = (struct snapshot_lookup){
-        .node = l->c->node, .r = new_request(l->c, l->cmd, l->a), .owner = owner};
+        .node = l->c->node, .r = new_request(l->c, l->cmd, l->a), .owner = owner_of(l)};
     router_send_args(l->c->node, 0, "synod|snapshot-read", &BYTES("LIST"), 1, on_list_reply, q);
 }
 
@@ -732,8 +723,8 @@ void snapshot_start_read(struct request *r)
 void snapshot_create_command(struct local_context *l)
 {
     uint64_t ttl_ms;
-    uint32_t owner;
-    if (!get_ttl(l->a, &ttl_ms, l->out) || !get_owner(l, &owner)) return;
+    uint32_t owner = owner_of(l);
+    if (!get_ttl(l->a, &ttl_ms, l->out)) return;
     if (owner && ttl_ms > DB_SNAPSHOT_OWNED_AGE_MAX_MS) return db_snapshot_reply_too_old(l->out);
     db_snapshot_create(l->n, new_request(l->c, l->cmd, l->a), ttl_ms, 0, owner);
 }

@@ -74,11 +74,6 @@ static void feed_create(struct view *v, const struct cmd_args *a, struct reply *
     struct feed feed;
     if (!feed_parse(a, 2, v->databases, &feed, out) || !edit_begin(&e, v, out)) return;
     if (!role_admits_map_change(v, out)) return;
-    if (feed.stream_ends && e.map.settings.cluster_version < CLUSTER_VERSION_STREAM_ORIGINS)
-        return reply_failf(out, FAILURE_UNAVAILABLE,
-                           "STREAMENDS needs cluster version %d; upgrade all nodes, and run `synod "
-                           "upgrade finish`",
-                           CLUSTER_VERSION_STREAM_ORIGINS);
     const struct feed *old = feed_catalog_find_name(&e.catalog, feed.name);
     if (old && old->state != FEED_DROPPING && !feed_has_same_options(old, &feed))
         return reply_error(out, "ERR a feed with this name has other options; drop it first, or "

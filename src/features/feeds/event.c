@@ -515,7 +515,7 @@ static bool may_end_stream(const struct feed_note *n)
            !(bytes_glob(BYTES("*expire*"), n->op, false) || bytes_equal(n->op, BYTES("persist")));
 }
 
-/* A copy has the origin of its source, and all streams from before cluster version 27 have the
+/* A copy has the origin of its source, and all streams of the oldest formats have the
  * origin 0. Equal origins therefore prove nothing after a command that moves values between keys.
  */
 static bool moves_value(struct bytes op)

@@ -5,8 +5,7 @@
 
 #include <stdio.h>
 
-#define CLUSTER_VERSION_DIGESTS 27
-#define DIGEST_BITS             16
+#define DIGEST_BITS 16
 
 _Static_assert(DIGEST_BITS <= 64 / NODE_ACCESS_OPTIONS, "the digests fit into a report");
 
@@ -25,7 +24,7 @@ bool access_record_certificate(struct node *n, router_done_fn *done, void *ctx)
     const struct node_host_info *own = &n->frontend.host_info;
     char id[8], expiry[24];
     if (!own->key_id || n->config.lanes.self.index || !node_is_member(n, n->identity.node) ||
-        node_cluster_version(n) < CLUSTER_VERSION_CERTIFICATES || is_recorded(n, own))
+        is_recorded(n, own))
         return false;
     snprintf(id, sizeof id, "%u", n->identity.node);
     snprintf(expiry, sizeof expiry, "%lld", (long long)own->key_expiry_s);
@@ -51,7 +50,6 @@ bool access_list_revoked(const struct node *n, uint64_t *epoch, struct buf *key_
 uint64_t access_digests(const struct node *n)
 {
     uint64_t all = 0;
-    if (node_cluster_version(n) < CLUSTER_VERSION_DIGESTS) return 0;
     for (int i = 0; i < NODE_ACCESS_OPTIONS; i++)
         all |= (uint64_t)n->frontend.host_info.access_digest[i] << i * DIGEST_BITS;
     return all;

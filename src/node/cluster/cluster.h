@@ -414,7 +414,7 @@ void replica_lifecycle_tick(struct group *g);
 /* Loads this node's copy of the cluster map from the file "ring" at startup. A missing or damaged
  * file is ignored. Returns false with a message in `error` if the file cannot be opened. */
 bool ring_load(struct node *n, char *error, size_t error_size);
-/* Returns false with a message if this node's map has a version below CLUSTER_VERSION_MIN. */
+/* Returns false with a message if this node's map has a version that it cannot read. */
 bool ring_check_version(const struct node *n, char *error, size_t error_size);
 /* Writes the cluster map to disk and blocks until it is done. Returns 0 or a negative errno. */
 int ring_save_now(struct node *n);

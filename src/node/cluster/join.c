@@ -343,7 +343,7 @@ void join_on_request(struct node *n, struct io_conn *c, struct bytes payload)
                     "TRYAGAIN the contacted node is not a member of a cluster yet");
         return;
     }
-    if (w.cluster_version < node_cluster_version(n)) {
+    if (w.cluster_version < node_cluster_version_needed(n)) {
         refusal_put(io_conn_out(c), REFUSAL_INVALID, TEXT_VERSION_TOO_OLD);
         return;
     }

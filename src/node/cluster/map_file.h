@@ -9,5 +9,8 @@ struct keyring;
 /* Appends the encoded rows (ring_row_decode) to `rows`, each as a blob. Appends nothing if the file
  * is missing, damaged or not of this cluster. `keyring` is NULL if the node does not encrypt. */
 void map_file_read(struct io *io, struct keyring *keyring, uint64_t cluster, struct buf *rows);
+/* Returns false with a message if the file shows a cluster version that this release cannot read.
+ * Call it before anything writes to the data directory. */
+bool map_file_check_version(struct io *io, struct keyring *keyring, char *error, size_t error_size);
 
 #endif

@@ -25,6 +25,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "crypto/keyring.h"
+#include "ring/upgrade.h"
 #include "shard/key_layout.h"
 
 #include <stdio.h>
@@ -39,7 +40,9 @@
 #define REGISTER_EVERY   (500 * MS)
 /* A node checks its options for this long after it has confirmed its map, because the nodes with
  * the recorded values need not be the first to connect. */
-#define CHECK_OPTIONS_FOR (3000 * MS)
+#define CHECK_OPTIONS_FOR     (3000 * MS)
+#define WARN_OF_UPGRADE_AFTER (3000 * MS)
+#define WARN_OF_UPGRADE_EVERY (60000 * MS)
 
 /* ---- rows ---- */
 
@@ -76,15 +79,19 @@ static void apply_group_row(struct node *n, const struct ring_group *row)
     }
 }
 
+static bool check_version(const struct ring_settings *s, char *error, size_t error_size)
+{
+    if (!s->epoch || upgrade_can_read(s->cluster_version)) return true;
+    snprintf(error, error_size,
+             "this release cannot read data of cluster version %u; nothing was "
+             "changed; " UPGRADE_REMEDY,
+             s->cluster_version);
+    return false;
+}
+
 bool ring_check_version(const struct node *n, char *error, size_t error_size)
 {
-    if (!n->ring.epoch || n->ring.cluster_version >= CLUSTER_VERSION_MIN) return true;
-    snprintf(error, error_size,
-             "the cluster has version %u, but this release needs version %d or later; nothing was "
-             "changed; run `synod upgrade finish` with release 0.13, or run `synod export` with "
-             "the earlier release and load the dump into a new cluster with `synod import`",
-             n->ring.cluster_version, CLUSTER_VERSION_MIN);
-    return false;
+    return check_version(&n->ring, error, error_size);
 }
 
 static void note_changed_settings(struct node *n, const struct ring_settings *row)
@@ -107,16 +114,16 @@ static void note_changed_settings(struct node *n, const struct ring_settings *ro
 static void apply_settings_row(struct node *n, const struct ring_settings *row)
 {
     char error[256];
-    if (row->cluster_version > CLUSTER_VERSION) node_fatal(n, TEXT_VERSION_TOO_OLD);
+    if (row->cluster_version > node_release_version(n)) node_fatal(n, TEXT_VERSION_TOO_OLD);
     if (n->lifecycle.started && n->ring.epoch && row->cluster_version > n->ring.cluster_version)
         node_log_event(n, LOG_LEVEL_INFO, "setting",
                        "the upgrade is finished; the cluster version is now %u",
                        row->cluster_version);
     if (n->lifecycle.started && n->ring.epoch) note_changed_settings(n, row);
+    for (uint32_t i = 0; i < n->group_count && node_awaits_upgrade(n); i++)
+        group_schedule_tick(n->group[i], n->now); /* their work may begin */
     n->ring = *row;
     n->cluster.map.known = true;
-    if (n->config.engine && row->cluster_version >= CLUSTER_VERSION_MIN)
-        engine_divide_rows(n->config.engine);
     /* Before the WAL is open, newer rows may follow, and the startup makes this check. */
     if (n->wal && !ring_check_version(n, error, sizeof error)) node_fatal(n, "%s", error);
     node_send_state_now(n); /* announce the new epoch to the peers at once */
@@ -515,6 +522,18 @@ void map_file_read(struct io *io, struct keyring *keyring, uint64_t cluster, str
     buf_append_bytes(rows, rows_of(plain, cluster));
 }
 
+bool map_file_check_version(struct io *io, struct keyring *keyring, char *error, size_t error_size)
+{
+    SCOPED_BUF rows = {0};
+    struct identity id;
+    struct ring_row row;
+    if (identity_load(io, &id) == IDENTITY_FOUND) map_file_read(io, keyring, id.cluster, &rows);
+    for (struct reader r = reader_of(buf_bytes(&rows)); reader_remaining(&r) && !r.bad;)
+        if (ring_row_decode(reader_blob(&r), &row) && row.type == RING_ROW_SETTINGS)
+            return check_version(&row.settings, error, error_size);
+    return true;
+}
+
 bool ring_load(struct node *n, char *error, size_t error_size)
 {
     SCOPED_BUF file = {0};
@@ -680,6 +699,26 @@ static void register_self(struct node *n)
     ring_send_join(n, &w, on_register_reply, n);
 }
 
+/* The peers that this node accepts can all read the current formats. A leader of group 0 has a
+ * majority of them. Any other node needs one too, because the previous release, which waits for an
+ * operator, may lead that group. Returns false if it must wait. */
+static bool raise_version(struct node *n)
+{
+    char text[24];
+    if (!n->group[0]->leading && !ring_is_confirmed(n)) {
+        if (n->now > n->lifecycle.started_at + WARN_OF_UPGRADE_AFTER &&
+            node_every(n, &n->cluster.map.warn_at, WARN_OF_UPGRADE_EVERY))
+            node_log(n, LOG_LEVEL_WARN,
+                     "this node serves no client, because the cluster has version %u; start a "
+                     "majority of the nodes with this release",
+                     n->ring.cluster_version);
+        return false;
+    }
+    struct bytes arg[] = {BYTES("LEVEL"), number_text(text, node_cluster_version_min(n))};
+    ring_send_command(n, arg, COUNT_OF(arg), on_command_reply, n);
+    return true;
+}
+
 void ring_tick(struct node *n)
 {
     struct map_sync_state *map = &n->cluster.map;
@@ -693,6 +732,8 @@ void ring_tick(struct node *n)
     if (n->ring.epoch == 0)
         n->cluster.map.request_pending =
             n->group[0]->leading && n->identity.node_count && propose_first_map(n);
+    else if (node_awaits_upgrade(n))
+        n->cluster.map.request_pending = raise_version(n);
     else if (!own_row_is_current(n, node_row(n, n->identity.node))) {
         n->cluster.map.request_pending = true;
         register_self(n);

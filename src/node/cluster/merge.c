@@ -7,11 +7,7 @@
  *
  * The right group may reopen until its seal is confirmed, and it does so if a member or group 0
  * takes too long. Its own log thus decides between the two outcomes, and it never waits for group 0
- * (G4). tests/node/merge_model.c explores these rules.
- *
- * Below CLUSTER_VERSION_CONFIRM, the record in the map is enough for the left group. The right
- * group then reopens only if group 0 permits it in a reply to the same leader term that sent the
- * request. */
+ * (G4). tests/node/merge_model.c explores these rules. */
 #include "node/cluster/cluster.h"
 #include "node/core/rtt.h"
 #include "node/replica/leader_hooks.h"
@@ -21,13 +17,7 @@
 #include "shard/key_layout.h"
 
 /* the merge is cancelled if the seal is not in the map after this long */
-#define SEALED_MAX              (2000 * MS)
-#define CLUSTER_VERSION_CONFIRM 27
-
-static bool needs_confirmation(const struct node *n)
-{
-    return n->ring.cluster_version >= CLUSTER_VERSION_CONFIRM;
-}
+#define SEALED_MAX (2000 * MS)
 
 /* The confirmation is a CONFIG entry that repeats the members, because a sealed group has no other
  * reason for one. It changes no data, and a replica learns it again from the log after a restart. A
@@ -75,7 +65,7 @@ static bool flushed_by_all(struct group *g, uint64_t position, bool every_member
 }
 
 /* A seal that this node's map shows is never undone by a timeout, because the left group's leader
- * may have an older map, whose version needs no confirmation. */
+ * may have merged without a confirmation before the cluster was upgraded (ring/upgrade.h). */
 static void reconcile_sealed(struct group *g)
 {
     struct node *n = g->node;
@@ -84,11 +74,11 @@ static void reconcile_sealed(struct group *g)
     if (is_confirmed(g->shard)) return;
     if (!r->sealed_since) r->sealed_since = n->now;
     bool is_overdue = n->now > r->sealed_since + SEALED_MAX + node_txn_allowance(n);
-    r->may_unseal |= is_overdue && g->row.sealed != at && needs_confirmation(n);
+    r->may_unseal |= is_overdue && g->row.sealed != at;
     if (r->may_unseal) {
         reconcile_propose_exclusive(g, run_seal);
     } else if (g->row.sealed == at) {
-        if (needs_confirmation(n)) reconcile_repeat_config(g);
+        reconcile_repeat_config(g);
     } else if (r->meta_request_pending) {
         return;
     } else if (g->row.merging && flushed_by_all(g, at, true)) {
@@ -104,8 +94,7 @@ static void request_cancellation(struct group *g)
 {
     uint64_t undone = g->row.sealed <= g->shard->applied ? g->row.sealed : 0;
     if (g->reconcile.meta_request_pending) return;
-    reconcile_send(g, "OPEN", (uint64_t[]){g->id, undone},
-                   undone && needs_confirmation(g->node) ? 2 : 1, reconcile_on_reply);
+    reconcile_send(g, "OPEN", (uint64_t[]){g->id, undone}, undone ? 2 : 1, reconcile_on_reply);
 }
 
 static void reconcile_seal(struct group *g)
@@ -115,8 +104,7 @@ static void reconcile_seal(struct group *g)
         if (g->node->group[i]->row.merge_id == g->id) left = g->node->group[i];
     if (!left) return;
     bool was_undone = g->reconcile.sealed_since || g->row.sealed;
-    bool is_possible = !(was_undone && needs_confirmation(g->node)) &&
-                       group_members_can_merge(g->node, &g->config) &&
+    bool is_possible = !was_undone && group_members_can_merge(g->node, &g->config) &&
                        ring_same_nodes(&left->row.config, &g->config);
     /* The merge needs group 0 and the left group. An election there is no reason to cancel it,
      * because this group serves while it waits. */
@@ -199,7 +187,7 @@ static void reconcile_merge(struct group *g)
     const struct group *right = group_find(g->node, g->row.merge_id);
     if (merge_report(g) || !right) return;
     uint64_t sealed = right->row.sealed;
-    if (needs_confirmation(g->node) && has_usable_replica(right)) {
+    if (has_usable_replica(right)) {
         sealed = is_confirmed(right->shard) ? right->shard->sealed : 0;
         if (right->shard->sealed && !sealed) { /* its clients are waiting */
             g->reconcile.next_at = g->node->now + TICK;

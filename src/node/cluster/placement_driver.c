@@ -439,11 +439,10 @@ static struct voters voters_after(const struct plan *p, const struct placement_m
 
 static void request_voters(struct placement_driver *d, uint32_t group, struct voters v)
 {
-    bool has_holds = d->node->ring.cluster_version >= CLUSTER_VERSION_HOLDS;
     uint64_t number[2 + PAXOS_MEMBERS_MAX] = {group, d->node->ring.epoch};
-    uint32_t count = 1 + has_holds;
+    uint32_t count = 2;
     for (uint32_t i = 0; i < v.count; i++) number[count++] = v.node[i];
-    if (v.count) send_command(d, has_holds ? "RETARGET" : "TARGET", number, count);
+    if (v.count) send_command(d, "RETARGET", number, count);
 }
 
 /* With `survive zone`, a target may keep dead voters. Returns true if the reconciler can reach it

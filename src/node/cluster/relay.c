@@ -167,7 +167,6 @@ bool relay_on_request(struct node *n, struct io_conn *c, struct bytes payload)
 struct node_set relay_unreached(struct node *n)
 {
     struct node_set set = {0};
-    if (n->ring.cluster_version < CLUSTER_VERSION_RELAY) return set;
     NODE_FOR_EACH (n, i)
         if (node_peer(n, i) && !node_is_reachable(n, i)) node_set_add(&set, i);
     return set;
@@ -180,9 +179,7 @@ uint16_t relay_choose(const struct peer *target)
     struct node *n = target->node;
     uint16_t chosen = 0;
     uint32_t count = 0;
-    if (n->ring.cluster_version < CLUSTER_VERSION_RELAY || peer_rejection(target) ||
-        node_replacement(n, target->id))
-        return 0;
+    if (n->config.no_relays || peer_rejection(target) || node_replacement(n, target->id)) return 0;
     NODE_FOR_EACH (n, i) {
         const struct peer *p = node_peer(n, i);
         if (!p || p->relay || !node_is_reachable(n, i) || p->report_at < p->up_since ||

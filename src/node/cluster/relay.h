@@ -15,8 +15,6 @@
 
 #include "node/core/core.h"
 
-#define CLUSTER_VERSION_RELAY 27
-
 void relay_init(struct node *n);
 void relay_free(struct node *n);
 /* Closes idle relayed connections, and probes the direct addresses of relayed peers. */

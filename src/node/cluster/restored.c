@@ -16,6 +16,7 @@
 #include "redis/encoding/object.h"
 #include "features/backup/standby/state.h"
 #include "redis/index/catalog_row.h"
+#include "ring/upgrade.h"
 #include "shard/key_layout.h"
 
 #include <errno.h>
@@ -223,12 +224,12 @@ static bool check_map(const struct survey *s, char *error, size_t error_size)
     if (!s->map_rows.size)
         snprintf(error, error_size,
                  "the cluster had not finished bootstrapping at that time; choose a later time");
-    else if (s->cluster_version < CLUSTER_VERSION_MIN)
+    else if (!upgrade_can_read(s->cluster_version))
         snprintf(error, error_size,
-                 "the backup had cluster version %u at that time, but this release needs version "
-                 "%d or later; restore it with the release that wrote it, run `synod export` "
-                 "there, and load the dump with `synod import`",
-                 s->cluster_version, CLUSTER_VERSION_MIN);
+                 "this release cannot read the backup, which had cluster version %u at that time; "
+                 "restore it with the release that wrote it, run `synod export` there, and load "
+                 "the dump with `synod import`",
+                 s->cluster_version);
     else
         return true;
     return false;

@@ -184,7 +184,7 @@ static void chunk_read(void *ctx, struct bytes chunk, int error)
                  "disk and INFO persistence",
                  g->id, s->node);
         struct group_peer *gp = group_peer(g, s->node);
-        if (repair_is_supported(n)) send_status(n, s->node, g->id, s->id, WIRE_SNAP_UNREADABLE);
+        send_status(n, s->node, g->id, s->id, WIRE_SNAP_UNREADABLE);
         if (gp) send_cancel(g, gp, "the local store cannot be read");
         (void)rebuild_on_read_error(g);
         return;
@@ -294,7 +294,7 @@ static uint64_t overlap_for(struct group *g, const struct group_peer *gp, uint64
 {
     struct node *n = g->node;
     uint64_t first = wal_first_readable(n->wal, g->id);
-    if (!repair_is_supported(n) || node_row(n, gp->node)->witness || !first) return 0;
+    if (node_row(n, gp->node)->witness || !first) return 0;
     uint64_t known = u64_min(position, u64_max(first - 1, group_majority_durable(g)));
     uint64_t overlap = u64_min(position - known, PAXOS_ENTRIES_MAX);
     return position - overlap < gp->unreadable_at ? 0 : overlap;
@@ -684,7 +684,7 @@ static void install_begun(void *ctx, int error)
 static enum snapshot_mode choose_mode(const struct group *g)
 {
     const struct node *n = g->node;
-    if (!repair_is_supported(n) || n->identity.witness) return SNAPSHOT_WHOLE;
+    if (n->identity.witness) return SNAPSHOT_WHOLE;
     if (n->wal_status.full) return SNAPSHOT_WIPE_FIRST;
     return g->rebuild.suspect == REPLICA_SUSPECT ? SNAPSHOT_HEADER_ONLY : SNAPSHOT_BY_RANGE;
 }

@@ -109,7 +109,7 @@ static bool is_removed(struct node *n, const struct wire_hello *h, struct refusa
                  "node %u was replaced by node %u, which joined at its address with another data "
                  "directory; the old data directory is no longer needed",
                  h->node, replacement);
-    else /* release 0.13 recognizes this wording */
+    else
         snprintf(why->text, sizeof why->text,
                  "node %u was removed from the cluster; its data directory is no longer needed",
                  h->node);
@@ -265,7 +265,7 @@ static struct peer *hello_check(struct node *n, struct io_conn *c, const struct 
         peer_warn(p, text, c->peer);
         return NULL;
     }
-    if (h->cluster_version < (n->ring.epoch ? n->ring.cluster_version : CLUSTER_VERSION_MIN)) {
+    if (h->cluster_version < node_cluster_version_needed(n)) {
         refusal_put(io_conn_out(c), REFUSAL_OTHER, TEXT_VERSION_TOO_OLD);
         peer_warn(p,
                   "connection rejected because that node does not support the current cluster "

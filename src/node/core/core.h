@@ -218,14 +218,34 @@ static inline void node_recheck_availability(struct node *n)
 }
 
 /* ---- core.c ---- */
-/* Returns the highest cluster version (the level of wire and disk formats) that this node offers to
- * other nodes. With --hold-cluster-version it offers only the version now in use, so that the
- * cluster does not upgrade its formats. Without a cluster map, that is the lowest version. */
+/* Return the highest and the lowest cluster version (the level of wire and disk formats) at which
+ * this node's release runs. */
+static inline uint8_t node_release_version(const struct node *n)
+{
+    return n->config.release_version ? n->config.release_version : CLUSTER_VERSION;
+}
+static inline uint8_t node_cluster_version_min(const struct node *n)
+{
+    return (uint8_t)u64_min(node_release_version(n), CLUSTER_VERSION_MIN);
+}
+/* Returns true while the cluster map has a version at which this node cannot run (ring/upgrade.h).
+ */
+static inline bool node_awaits_upgrade(const struct node *n)
+{
+    return n->ring.cluster_version < node_cluster_version_min(n) && n->ring.epoch;
+}
+/* Returns the lowest cluster version that a peer must offer. */
+static inline uint8_t node_cluster_version_needed(const struct node *n)
+{
+    return (uint8_t)u64_max(n->ring.cluster_version, node_cluster_version_min(n));
+}
+/* Returns the highest cluster version that this node offers to other nodes. With
+ * --hold-cluster-version it offers no more than it needs, so that the cluster does not upgrade its
+ * formats. */
 static inline uint8_t node_cluster_version_max(const struct node *n)
 {
-    if (n->config.cluster_version_max) return n->config.cluster_version_max;
-    if (!n->config.hold_cluster_version) return CLUSTER_VERSION;
-    return n->ring.epoch ? n->ring.cluster_version : CLUSTER_VERSION_MIN;
+    return n->config.hold_cluster_version ? node_cluster_version_needed(n)
+                                          : node_release_version(n);
 }
 /* Returns the highest cluster version that this node and all nodes that have connected support. */
 uint8_t node_cluster_version_common(const struct node *n);

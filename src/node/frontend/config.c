@@ -440,7 +440,7 @@ static bool add_cluster_version(struct node *n, struct change *c, const struct b
 {
     int64_t version;
     if (!bytes_to_i64(pair[1], &version) ||
-        (version != n->ring.cluster_version && version != CLUSTER_VERSION))
+        (version != n->ring.cluster_version && version != node_release_version(n)))
         return refuse(c, "the cluster version can only rise to that of this node's release; run "
                          "`synod upgrade finish` of that release");
     c->alone = pair;
@@ -448,7 +448,7 @@ static bool add_cluster_version(struct node *n, struct change *c, const struct b
     buf_printf(&c->words[0], "level");
     buf_append_bytes(&c->words[1], pair[1]);
     return version == n->ring.cluster_version ||
-           agreed_options_permit_upgrade(n, CLUSTER_VERSION, &c->why);
+           agreed_options_permit_upgrade(n, node_release_version(n), &c->why);
 }
 
 static bool add_setting(struct node *n, struct change *c, const struct setting_key *key,

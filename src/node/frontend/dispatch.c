@@ -65,6 +65,7 @@ bool dispatch_admits(struct client *c, uint8_t db, const struct command *cmd,
                                   .cluster_version = node_cluster_version(n),
                                   .unauthenticated = c->needs_auth,
                                   .unjoined = !n->group_count,
+                                  .awaits_upgrade = node_awaits_upgrade(n),
                                   .user = c->user_id ? c->user : NULL,
                                   .db = db,
                                   .scripting_disabled = n->config.scripting_disabled};

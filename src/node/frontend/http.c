@@ -104,7 +104,8 @@ static bool is_ready(struct node *n)
 {
     FEATURE_FOR_EACH (n, f)
         if (f->rejects_reads && f->rejects_reads(n)) return false;
-    return n->lifecycle.active && !n->frontend.shutdown.stopping && cluster_has_any_leader(n);
+    return n->lifecycle.active && !n->frontend.shutdown.stopping && !node_awaits_upgrade(n) &&
+           cluster_has_any_leader(n);
 }
 
 /* Handles a request and returns the HTTP status. The body may have to wait for s->metrics. */

@@ -15,8 +15,7 @@ static void send_with_token(struct client *c, struct cmd_args token, const struc
                          head + request->count};
     memcpy(a.v + head, request->v, request->count * sizeof(struct bytes));
     const struct command *once = idempotency_wrap(token, cmd->flags, a.v);
-    if (blocking_timeout(cmd, request, &(uint64_t){0}) &&
-        node_cluster_version(c->node) >= CLUSTER_VERSION_ONCE_WAIT)
+    if (blocking_timeout(cmd, request, &(uint64_t){0}))
         once = idempotency_wrap_blocking(TRY_FIRST, a.v);
     dispatch_keyed(c, once, &a, false, out);
     mem_free(a.v);

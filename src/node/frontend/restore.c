@@ -103,7 +103,6 @@ static struct restore_task *begin(struct node *n, struct bytes payload, struct b
                                .payload = buf_copy(payload),
                                .ahead = ahead,
                                .options = {now_ms, .exact_streams = true}};
-    u->options.plain_sets = node_cluster_version(n) < CLUSTER_VERSION_SERIALS;
     u->work = (struct io_work){.run = run, .done = done, .ctx = u, .client_waiting = true};
     buf_u8(&u->commands, RESTORE_COMMANDS);
     list_push(&n->frontend.restores, &u->link);

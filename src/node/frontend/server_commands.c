@@ -468,10 +468,7 @@ static void local_synod_rebuild(struct local_context *l)
                             "list` to see which nodes have one");
         return;
     }
-    if (repair_is_supported(l->n))
-        repair_doubt(g);
-    else
-        group_rebuild(g, "an operator requested a rebuild");
+    repair_doubt(g);
     reply_ok(l->out);
 }
 

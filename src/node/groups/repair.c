@@ -157,8 +157,7 @@ bool repair_any_above(const struct group *g, bool (*lacks)(const struct group *)
  * log that an absent member with the last copy needs. */
 static bool may_have_old_damage(const struct group *g)
 {
-    return scrub_has_unlocated_damage(g->node) && repair_is_supported(g->node) &&
-           !g->shard->witness;
+    return scrub_has_unlocated_damage(g->node) && !g->shard->witness;
 }
 
 /* Returns why the replica is not healthy, or NULL. */
@@ -223,9 +222,7 @@ bool repair_has_doubts(const struct group *g)
 void repair_on_read_error(struct group *g)
 {
     if (g->shard && holes_of(g)->count) return; /* a read of a hole is no sign of further damage */
-    if (!repair_is_supported(g->node)) {
-        group_rebuild(g, "the replica's data cannot be read from the storage engine");
-    } else if (g->px && g->shard && !g->shard->witness) {
+    if (g->px && g->shard && !g->shard->witness) {
         repair_of(g)->read_error_until = g->node->now + READ_ERROR_FOR;
         update_health(g->rebuild.repair);
     }

@@ -20,14 +20,6 @@
 #include "node/replica/group.h"
 #include "shard/range_diff.h"
 
-#define CLUSTER_VERSION_HOLES 27
-
-/* Returns false until an upgrade from 0.13 is finished. A repair then needs a whole snapshot. */
-static inline bool repair_is_supported(const struct node *n)
-{
-    return n->ring.cluster_version >= CLUSTER_VERSION_HOLES;
-}
-
 /* Returns true if the replica is open, and has no hole in memory or on disk. */
 static inline bool replica_is_whole(const struct group *g)
 {

@@ -5,10 +5,7 @@
  * Once a file is found damaged, the engine saves its readable rows and reports the keys that cannot
  * be read. Each replica checks that another one has those keys (groups/repair.h). The node then
  * restarts to remove the file, and the replicas fetch the keys. If no other replica has them, the
- * file stays, because the disk may recover.
- *
- * Below CLUSTER_VERSION_HOLES, such a replica is rebuilt from a snapshot instead. The file is
- * removed once no replica uses its unreadable rows. */
+ * file stays, because the disk may recover. */
 #include "node/groups/scrub.h"
 #include "node/groups/groups.h"
 #include "node/core/event_log.h"
@@ -144,18 +141,6 @@ static bool check_copies(struct scrub *s)
     return has_copies;
 }
 
-static void rebuild_affected(struct scrub *s)
-{
-    for (uint32_t i = 0; i < s->node->group_count; i++) {
-        struct group *g = s->node->group[i];
-        struct range_set own = {0};
-        range_set_add_all(&own, &s->unreadable);
-        shard_clip_ranges(&own, g->slot_lo, g->slot_hi);
-        if (own.count) group_rebuild(g, "some of its data is damaged");
-        range_set_deinit(&own);
-    }
-}
-
 static void salvage_run(void *ctx)
 {
     struct scrub *s = ctx;
@@ -190,10 +175,7 @@ static void salvage_done(void *ctx)
     s->unreadable = s->found;
     s->found = (struct range_set){0};
     s->state = s->result ? INTACT : SALVAGED;
-    if (repair_is_supported(n))
-        (void)check_copies(s);
-    else
-        rebuild_affected(s);
+    (void)check_copies(s);
 }
 
 /* ---- removing the files ---- */
@@ -252,7 +234,7 @@ static bool is_stalled_by_failing_flush(const struct node *n)
 static bool may_repair(struct scrub *s)
 {
     struct node *n = s->node;
-    if (!(repair_is_supported(n) ? check_copies(s) : !s->unreadable.count)) {
+    if (!check_copies(s)) {
         s->restart_at = 0;
         return false;
     }

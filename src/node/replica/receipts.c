@@ -119,7 +119,7 @@ struct bytes receipts_end_batch(struct group *g)
     struct shard *s = g->shard;
     struct bytes runs = buf_bytes(&s->receipts);
     size_t effects = s->batch.size < s->batch_max ? s->batch.size : s->batch_max;
-    if (runs.size <= INLINE_BYTES + effects / 2 || !receipts_may_attach(g->node)) {
+    if (runs.size <= INLINE_BYTES + effects / 2) {
         entry_value_put_receipts(&s->batch, runs);
         return (struct bytes){0};
     }
@@ -278,8 +278,7 @@ static bool exceeds_fair_part(const struct node *n, uint16_t origin, size_t of_b
 
 bool receipts_must_wait(const struct node *n, uint16_t origin)
 {
-    return exceeds_fair_part(n, origin, n->replicas.receipts->window_bytes) &&
-           receipts_may_release(n);
+    return exceeds_fair_part(n, origin, n->replicas.receipts->window_bytes);
 }
 
 struct node_set receipts_to_release(const struct node *n)
@@ -288,8 +287,7 @@ struct node_set receipts_to_release(const struct node *n)
     struct node_set origins = {0};
     size_t kept_max = share_bytes(n) / 4 / (n->nodes.peer_count + 1u);
     if (kept_max > RELEASE_BYTES_MAX) kept_max = RELEASE_BYTES_MAX;
-    if ((s->bytes <= kept_max && s->owed_total <= s->window_bytes / 2) || !receipts_may_release(n))
-        return origins;
+    if (s->bytes <= kept_max && s->owed_total <= s->window_bytes / 2) return origins;
     for (uint16_t at = 1; at <= NODE_POSITIONS; at++)
         if (s->kept[at] > kept_max || exceeds_fair_part(n, at, s->window_bytes / 2))
             node_set_add(&origins, at);
@@ -406,7 +404,7 @@ void receipts_on_applied(struct group *g, const struct paxos_entry *e, bool vali
     while (reader_remaining(&r) && !r.bad) keep_run(n, k, &r);
     if (r.bad) k->range.from = e->position;
     size_t most = share_bytes(n);
-    if (s->bytes > most && receipts_may_release(n) && budget_has(n, 0)) most *= SHARES_MAX;
+    if (s->bytes > most && budget_has(n, 0)) most *= SHARES_MAX;
     while (s->bytes > most) shrink_largest(s);
 }
 

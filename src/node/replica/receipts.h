@@ -41,11 +41,6 @@ void receipts_free(struct node *n);
  * and then `last`, which has the highest attempt. */
 void receipts_log(struct group *g, struct receipt_origin origin, struct bytes earlier,
                   const struct wire_reply *last);
-/* Returns true if the cluster version allows attachments. */
-static inline bool receipts_may_attach(const struct node *n)
-{
-    return n->ring.cluster_version >= CLUSTER_VERSION_ATTACHMENTS;
-}
 /* Ends the open batch with its runs, or with only their heads. In that case, returns the runs,
  * which the caller must attach before it calls shard_proposed. */
 struct bytes receipts_end_batch(struct group *g);
@@ -58,11 +53,6 @@ void receipts_on_merged(struct group *g);
 /* Drops the receipts that their origins no longer need, and those that are too old. */
 void receipts_tick(struct node *n);
 
-/* Returns true if the cluster version allows releases, and therefore back pressure. */
-static inline bool receipts_may_release(const struct node *n)
-{
-    return receipts_may_attach(n);
-}
 /* Returns the positions of the nodes whose open attempts this node needs to know now. */
 struct node_set receipts_to_release(const struct node *n);
 /* Frees the receipts that the process does not need. */

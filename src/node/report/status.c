@@ -361,9 +361,7 @@ void status_json(struct node *n, struct buf *out)
                             json_string(colocation_name(&n->identity.colocation)));
     json_object_set_new(json_object_get(whole, "cluster"), "absence_limit_ms",
                         json_integer((json_int_t)retention_absence_limit_ms(n)));
-    if (n->ring.cluster_version >= CLUSTER_VERSION_HOLDS)
-        json_object_set_new(json_object_get(whole, "cluster"), "hold_ms",
-                            json_integer(RING_HOLD_MS));
+    json_object_set_new(json_object_get(whole, "cluster"), "hold_ms", json_integer(RING_HOLD_MS));
     if (n->cluster.health.pauses.patience_ms)
         json_object_set_new(json_object_get(whole, "cluster"), "election_patience_ms",
                             json_integer(n->cluster.health.pauses.patience_ms));

@@ -76,6 +76,7 @@ const char *verdict_cluster_state(struct node *n)
 {
     if (n->identity.rolled_back || address_must_wait(n)) return "refused";
     if (!n->lifecycle.active) return "joining";
+    if (node_awaits_upgrade(n)) return "failing";
     SLOT_RANGE_FOR_EACH (range, n, 0, n->group_count ? SLOT_COUNT : 0)
         if (verdict_group_fails(group_of(n, range.group))) return "failing";
     return is_degraded(n) ? "degraded" : "ok";

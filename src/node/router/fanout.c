@@ -157,12 +157,6 @@ static const struct bookmark *bookmark_find(const struct node *n, struct bytes c
     return NULL;
 }
 
-/* Returns the number of arguments that `FROM position` may add to a request. */
-static uint32_t from_count(const struct node *n)
-{
-    return node_cluster_version(n) >= CLUSTER_VERSION_SCAN_FROM ? 2 : 0;
-}
-
 /* Sends SCAN to the cursor's group with the remaining count. The appended COUNT overrides the
  * client's. */
 static void scan_send(struct request *p, uint16_t slot, struct bytes position)
@@ -179,7 +173,7 @@ static void scan_send(struct request *p, uint16_t slot, struct bytes position)
     v[count - 1] = bytes_str(left);
     v[count] = BYTES("FROM");
     v[count + 1] = position;
-    count += from_count(p->node);
+    count += 2;
 
     struct request *r = child_new(p, &(struct cmd_args){v, count}, p->node->slot_group[slot]);
     r->keyed = true;
@@ -306,8 +300,7 @@ static void delete_scan(struct request *p)
                         BYTES("500"),
                         BYTES("FROM"),
                         buf_bytes(&p->reply)};
-    delete_send(p, "scan", v, 6 + from_count(p->node),
-                (uint16_t)(p->fanout.cursor >> SCAN_HASH_BITS));
+    delete_send(p, "scan", v, sizeof v / sizeof *v, (uint16_t)(p->fanout.cursor >> SCAN_HASH_BITS));
 }
 
 /* The groups' replies raise this node's commit clock to every write that was acknowledged. */

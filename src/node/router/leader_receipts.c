@@ -1,7 +1,6 @@
 #include "node/router/leader_receipts.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "node/replica/disk_space.h"
 
 /* A receipt omits a larger reply. This is 1 MiB of data, and room for a key and the framing. */
 #define RECEIPT_REPLY_BYTES_MAX ((1024u + 65) << 10)
@@ -9,10 +8,6 @@
 #define CARRIED_DIVISOR   4
 #define BUDGET_DIVISOR    32  /* for the unlogged replies of all connections */
 #define FRAMING_BYTES_MAX 128 /* of a REPLY frame with one reply */
-/* These limits apply below CLUSTER_VERSION_ATTACHMENTS, where all receipts are logged. Deletes live
- * on a reserve while a disk is full, and receipts must not use that up. */
-#define LOGGED_BYTES_MAX    (65u << 10)
-#define FULL_DISK_BYTES_MAX 512
 
 /* The unlogged replies of one connection in one group, since its last receipt. */
 struct unlogged {
@@ -56,13 +51,10 @@ static struct bytes carried_replies(const struct unlogged *u, const struct reque
     return bytes_of(in.at, reader_remaining(&in));
 }
 
-bool leader_receipts_can_carry(const struct request *r, const struct group *g)
+bool leader_receipts_can_carry(const struct request *r)
 {
     const struct unlogged *u = unlogged_of(r);
-    if (!u || u->ballot != r->receipt.ballot) return true;
-    if (u->has_gap && r->receipt.unanswered > u->count) return false;
-    if (receipts_may_attach(g->node)) return true;
-    return !group_disk_is_full(g) || carried_replies(u, r).size <= FULL_DISK_BYTES_MAX;
+    return !u || u->ballot != r->receipt.ballot || !u->has_gap || r->receipt.unanswered <= u->count;
 }
 
 bool leader_receipts_must_log(const struct request *r)
@@ -81,20 +73,12 @@ static struct wire_reply receipt_of(const struct request *r)
                                                : shared_buf_bytes(r->receipt.reply)};
 }
 
-static size_t reply_bytes_max(const struct group *g)
-{
-    if (receipts_may_attach(g->node)) return RECEIPT_REPLY_BYTES_MAX;
-    size_t room = g->node->replicas.batch_max / 8 * 5; /* enough with WAL segments of 1 MiB */
-    if (group_disk_is_full(g)) return FULL_DISK_BYTES_MAX;
-    return room < LOGGED_BYTES_MAX ? room : LOGGED_BYTES_MAX;
-}
-
 static void log_receipt(struct request *r)
 {
     struct group *g = group_of(r->node, r->group);
     struct unlogged *u = unlogged_of(r);
     struct wire_reply own = receipt_of(r);
-    if (own.reply.size > reply_bytes_max(g))
+    if (own.reply.size > RECEIPT_REPLY_BYTES_MAX)
         own = (struct wire_reply){.id = own.id, .status = WIRE_UNKNOWN};
     receipts_log(g, (struct receipt_origin){r->receipt.node, r->receipt.boot},
                  carried_replies(u, r), &own);

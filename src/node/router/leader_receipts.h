@@ -15,7 +15,7 @@ static inline bool leader_receipts_ballot_differs(const struct request *r, const
 }
 /* Returns false if a receipt could not carry all unlogged replies that the request's origin may
  * lack. The request must then wait until the origin has them (credit_await_earlier). */
-bool leader_receipts_can_carry(const struct request *r, const struct group *g);
+bool leader_receipts_can_carry(const struct request *r);
 /* Returns true if the write needs a receipt even if it changes nothing. Its reply could otherwise
  * overtake an earlier one that travels in chunks, whose command could then not run again. */
 bool leader_receipts_must_log(const struct request *r);

@@ -40,8 +40,7 @@ static bool is_muted(const struct client *c, const struct command *cmd, const st
 {
     if (group >= ORDER_SENDER_COORDINATOR || !order_may_mute(&c->order)) return false;
     return idempotency_unwrap(cmd, a, &(struct cmd_args){0})->flags & CMD_SCRIPT &&
-           !c->replies.publishing.never_mutes && !c->node->pubsub.events &&
-           node_cluster_version(c->node) >= CLUSTER_VERSION_MUTING;
+           !c->replies.publishing.never_mutes && !c->node->pubsub.events;
 }
 
 uint32_t publish_order_sender(const struct client *c, const struct command *cmd,

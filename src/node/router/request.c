@@ -832,11 +832,11 @@ static bool return_if_misrouted(struct request *r, const struct group *g)
 
 /* Returns true if the request could take effect while an earlier reply of its connection is lost.
  * The transaction of a long script neither carries those replies nor waits for their entries. */
-static bool needs_earlier_replies(const struct request *r, const struct group *g)
+static bool needs_earlier_replies(const struct request *r)
 {
     if (!r->receipt.unanswered) return false;
     if (r->offload.long_running && script_runs_in_turns(r->command, &r->args)) return true;
-    return r->writes && !leader_receipts_can_carry(r, g);
+    return r->writes && !leader_receipts_can_carry(r);
 }
 
 /* A request that has begun must not wait for this, because it may hold locks. */
@@ -861,7 +861,7 @@ static enum attempt attempt(struct request *r, struct group *g)
 {
     struct node *n = r->node;
     if (return_if_misrouted(r, g)) return ATTEMPT_FINISHED;
-    if (needs_earlier_replies(r, g) && group_serves(g)) {
+    if (needs_earlier_replies(r) && group_serves(g)) {
         offload_free(r);
         credit_await_earlier(r);
         return waits_for(r, g, WAIT_REPLY_CREDIT);
@@ -1273,6 +1273,13 @@ void requests_check(struct node *n)
 
 /* ---- from peers ---- */
 
+/* Internal commands run meanwhile, because a prepared transaction may have locked the cluster map.
+ */
+static bool waits_for_upgrade(const struct node *n, const struct command *cmd)
+{
+    return node_awaits_upgrade(n) && (!(cmd->flags & CMD_INTERNAL) || cmd->flags & CMD_WRAPPER);
+}
+
 void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_command *w,
                        struct shared_buf *frame)
 {
@@ -1284,15 +1291,15 @@ void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_c
     n->stats.forwarded_in++;
     buf_clear(&n->scratch2);
     int64_t wait = 0, timeout = 0;
-    bool admitted =
-        admission_check(&(struct admission){ADMISSION_PEER, .cluster_version = CLUSTER_VERSION},
-                        cmd, &w->args, &none);
+    bool admitted = admission_check(
+        &(struct admission){ADMISSION_PEER, .cluster_version = UINT8_MAX}, cmd, &w->args, &none);
     admitted &= p->boot || !w->attempt; /* a node with a rolled-back disk has no boot id */
     bool waits = admitted && cmd->kind == CMD_IS_WAIT;
     if (waits)
         admitted = bytes_to_i64(w->args.v[1], &wait) && bytes_to_i64(w->args.v[2], &timeout) &&
                    timeout >= 0;
-    if (!admitted || !g || !(group_serves(g) || group_may_serve_soon(g))) {
+    if (!admitted || !g || !(group_serves(g) || group_may_serve_soon(g)) ||
+        waits_for_upgrade(n, cmd)) {
         if (admitted) leader_order_fence_set_rejected(p, w);
         peer_put_reply(p, &(struct wire_reply){.id = w->id, .status = WIRE_NOT_DONE});
         return;

@@ -43,17 +43,9 @@ struct refusal refusal_of_error(struct bytes error)
     return with_text(REFUSAL_OTHER, error);
 }
 
-/* Release 0.13 has one word for two codes. Its texts can no longer change. */
-static struct refusal get_without_code(struct bytes payload)
-{
-    struct refusal r = refusal_of_error(payload);
-    if (r.code == REFUSAL_REMOVED && strstr(r.text, " was replaced by ")) r.code = REFUSAL_REPLACED;
-    return r;
-}
-
 struct refusal refusal_get(struct bytes payload)
 {
     const uint8_t *nul = payload.size ? memchr(payload.data, 0, payload.size) : NULL;
-    if (!nul || nul + 1 == payload.data + payload.size) return get_without_code(payload);
+    if (!nul || nul + 1 == payload.data + payload.size) return with_text(REFUSAL_OTHER, payload);
     return with_text(nul[1] < REFUSAL_CODES ? nul[1] : REFUSAL_OTHER, payload);
 }

@@ -1,8 +1,8 @@
 /* The REFUSE frame, with which a node rejects a peer's connection or a request to join. The
  * receiver decides by its code, and only logs its text.
  *
- * The payload is the text, a NUL and the code. Release 0.13 reads only the text, and sends no code,
- * so the text begins with the word that it expects. Threading: all functions are pure. */
+ * The payload is the text, a NUL and the code. The text begins with the code's word, as an
+ * error of SYNOD JOIN does. Threading: all functions are pure. */
 #ifndef SYNOD_NODE_WIRE_REFUSAL_H
 #define SYNOD_NODE_WIRE_REFUSAL_H
 

@@ -9,7 +9,7 @@ struct wire_snap {
     uint16_t replica; /* id of the replica that receives the snapshot */
     uint64_t id;      /* of this transfer; chosen at random by the sender */
     /* CHUNK: its number from 1, or 0 in a sign of life. ACK: see the status. BEGIN: the overlap
-     * (shard/metadata.h), which is 0 below CLUSTER_VERSION_HOLES. */
+     * (shard/metadata.h). */
     uint64_t sequence;
     uint8_t status;     /* enum wire_snap_status; REFUSED in a CHUNK cancels the transfer */
     struct bytes bytes; /* BEGIN: the header; CHUNK: the chunk */
@@ -24,8 +24,7 @@ enum wire_snap_status {
     WIRE_SNAP_BEGUN,
     WIRE_SNAP_BUSY,    /* the receiver is still deleting its old data, or ingesting */
     WIRE_SNAP_STALLED, /* the receiver is idle, and has received nothing for a while */
-    /* In a CHUNK: like REFUSED, because the sender cannot read the next rows. Needs
-     * CLUSTER_VERSION_HOLES. */
+    /* In a CHUNK: like REFUSED, because the sender cannot read the next rows. */
     WIRE_SNAP_UNREADABLE,
 };
 

@@ -193,14 +193,11 @@ void wire_put_hello(struct buf *out, const struct wire_hello *h)
     buf_blob(out, h->zone);
     buf_u8(out, h->cluster_version);
     buf_varint(out, h->groups);
-    bool has_sentinel = h->sentinel_port[0] || h->sentinel_port[1] || h->protocol;
-    if (h->colocation.size || has_sentinel) buf_blob(out, h->colocation);
-    if (has_sentinel) {
-        buf_u16(out, h->sentinel_port[0]);
-        buf_u16(out, h->sentinel_port[1]);
-    }
-    if (h->protocol) buf_u8(out, h->protocol);
-    if (h->protocol && h->options.size) buf_blob(out, h->options);
+    buf_blob(out, h->colocation);
+    buf_u16(out, h->sentinel_port[0]);
+    buf_u16(out, h->sentinel_port[1]);
+    buf_u8(out, h->protocol);
+    if (h->options.size) buf_blob(out, h->options);
     wire_end(out, begun);
 }
 

@@ -92,7 +92,7 @@ struct wire_hello {
     struct bytes peer, client, http, zone; /* the sender's addresses and zone */
     struct bytes colocation;   /* the sender's rules, as in colocation.text (ring/colocation.h) */
     uint16_t sentinel_port[2]; /* as in struct node_config */
-    uint8_t protocol;          /* the sender's WIRE_PROTOCOL; 0 in release 0.12 */
+    uint8_t protocol;          /* the sender's WIRE_PROTOCOL */
     struct bytes options;      /* a list of node/cluster/agreed_options.h */
 };
 
@@ -346,7 +346,7 @@ void wire_put_state(struct buf *out, const struct wire_state *s);
 bool wire_get_state(struct reader *r, struct wire_state *s);
 void wire_put_join(struct buf *out, const struct wire_join *j);
 bool wire_get_join(struct bytes payload, struct wire_join *j);
-/* `run` is the random id of the sender's incarnation, or 0. Release 0.13 ignores it. */
+/* `run` is the random id of the sender's incarnation, or 0. */
 void wire_put_probe(struct buf *out, bool from_first_seed, uint64_t run);
 bool wire_probe_is_from_first_seed(struct bytes payload);
 uint64_t wire_probe_run(struct bytes payload);

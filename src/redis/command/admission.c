@@ -68,6 +68,11 @@ static bool check_common(const struct admission *g, const struct command *c,
         return reply_fail(out, FAILURE_SCRIPTING_DISABLED), false;
     if (g->unjoined && (!(c->flags & CMD_LOCAL) || c->flags & (CMD_NEEDS_CLUSTER | CMD_ADMIN)))
         return reply_fail(out, FAILURE_NOT_JOINED), false;
+    if (g->awaits_upgrade && !(c->flags & CMD_LOADING))
+        return REFUSE(FAILURE_LOADING,
+                      "the cluster's data is being upgraded from version %u; this needs a majority "
+                      "of the nodes to run this node's release",
+                      g->cluster_version);
     if (g->subscribed && !(c->flags & CMD_SUBSCRIBED_OK))
         return INVALID("ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / "
                        "QUIT / RESET are allowed in this context",

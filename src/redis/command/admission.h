@@ -29,6 +29,7 @@ struct admission {
     bool unauthenticated; /* the client must still authenticate */
     bool subscribed;      /* the client uses RESP2 and has subscriptions */
     bool unjoined;        /* the node has not joined its cluster, so it knows no groups or users */
+    bool awaits_upgrade;  /* the cluster's version is too low for this node (ring/upgrade.h) */
     const struct user *user; /* the ACL user; NULL allows everything */
     uint8_t db;
     bool scripting_disabled; /* commands that run or load Lua are rejected */

@@ -61,8 +61,7 @@ bool idempotency_parse_lifetime(struct cmd_args token, struct token_lifetime *ou
 const struct command *idempotency_wrap(struct cmd_args token, uint32_t flags, struct bytes *head);
 /* Turns such a head into the form for a try of a blocking command, and returns that form's command.
  * Before the last try, a nil is not stored, and the reply is an integer instead, which no blocking
- * command has. Only the first try rejects a key of another type. Needs CLUSTER_VERSION_ONCE_WAIT.
- */
+ * command has. Only the first try rejects a key of another type. */
 enum blocking_try { TRY_FIRST, TRY_WOKEN, TRY_LAST };
 const struct command *idempotency_wrap_blocking(enum blocking_try which, struct bytes *head);
 

@@ -16,9 +16,8 @@
 #include "redis/encoding/object.h"
 #include "ring/slot.h"
 
-#define SCAN_HASH_BITS            39
-#define SCAN_CURSOR_BITS          53
-#define CLUSTER_VERSION_SCAN_FROM 27
+#define SCAN_HASH_BITS   39
+#define SCAN_CURSOR_BITS 53
 
 /* The most keys that a group visits for one request. The client's node serves a larger COUNT in
  * several steps (node/router/fanout.c). */

@@ -29,7 +29,7 @@ enum change_kind {
     CHANGE_FIELDS,   /* the detail has the names of a hash's changed fields, as blobs */
     CHANGE_REDO, /* the detail is a redo log (redo_log.h), or empty if none describes the change */
     CHANGE_REQUESTED, /* nothing changed, but the reader that the detail names needs the value */
-    CHANGE_FIELDS_DELETED, /* like CHANGE_FIELDS, but all were deleted; CLUSTER_VERSION_SERIALS */
+    CHANGE_FIELDS_DELETED, /* like CHANGE_FIELDS, but all were deleted */
     /* The kinds that follow from other effects. */
     CHANGE_WRITTEN, /* the meta row was written */
     CHANGE_DELETED, /* the meta row was deleted */

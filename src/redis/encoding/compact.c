@@ -1,13 +1,7 @@
 #include "redis/encoding/compact.h"
 #include "base/assert.h"
-#include "ring/ring.h"
 
 #define INSERTION_SORT_MAX 12 /* places */
-
-bool compact_keeps_order(const struct view *v)
-{
-    return v->cluster_version >= CLUSTER_VERSION_SERIALS;
-}
 
 struct reply compact_reply(const struct reply *out, size_t size_max)
 {
@@ -148,8 +142,7 @@ struct bytes compact_number_member(struct collection *c, struct bytes member,
                                    uint8_t scratch[COMPACT_SERIAL_BYTES_MAX])
 {
     int64_t number;
-    if (!c->o.numbered)
-        c->o.numbered = compact_keeps_order(c->rows.view) && !bytes_to_i64(member, &number);
+    if (!c->o.numbered) c->o.numbered = !bytes_to_i64(member, &number);
     if (!c->o.numbered || c->map[0].count >= COMPACT_MEMBERS_MAX) return (struct bytes){0};
     return bytes_of(scratch, (size_t)(varint_write(scratch, ++c->rows.last_id) - scratch));
 }

@@ -10,7 +10,7 @@
  * change touches one leaf. An element therefore stores its *serial number*, and a command that
  * lists a *compact* collection sorts the elements. Serial numbers are drawn from the counter of the
  * tree's node ids, so they start at 1 and only rise. A collection has them only if it is `numbered`
- * (object.h), which needs CLUSTER_VERSION_SERIALS.
+ * (object.h), which those of release 0.13 and earlier are not.
  *
  * A set stores the serial number as the value of the member's entry (LEB128). The value is empty
  * for a leading integer, and for a member that was added while the set was too large. fields.h
@@ -36,9 +36,6 @@ static inline bool compact_fits(const struct object *o)
     if (o->count > (has_strings ? COMPACT_MEMBERS_MAX : COMPACT_ELEMENTS_MAX)) return false;
     return !o->objid || (o->element_bytes && o->element_bytes <= COMPACT_BYTES_MAX);
 }
-
-/* Returns true if the cluster's version allows serial numbers, and packed fields in any order. */
-bool compact_keeps_order(const struct view *v);
 
 /* The entries of a compact collection. They are borrowed, like those of a cursor. */
 struct compact_list {

@@ -32,15 +32,6 @@ static struct pack_range pack_find(struct bytes pack, struct bytes name)
     return (struct pack_range){pack.size, pack.size, {0}, false};
 }
 
-/* Returns the offset of the first field with a greater name. */
-static size_t pack_sorted_offset(struct bytes pack, struct bytes name)
-{
-    for (struct reader r = reader_of(pack);; (void)reader_blob(&r)) {
-        size_t at = pack.size - reader_remaining(&r);
-        if (at == pack.size || bytes_compare(reader_blob(&r), name) > 0) return at;
-    }
-}
-
 static size_t blob_size(struct bytes s)
 {
     return varint_size(s.size) + s.size;
@@ -430,7 +421,7 @@ static void unpack(struct fields_edit *e)
     struct object o = e->o;
     collection_new(e->v, &e->original, OBJECT_HASH, &e->maps);
     e->maps.o.expire_ms = e->original.expire_ms;
-    e->maps.o.numbered = compact_keeps_order(e->v);
+    e->maps.o.numbered = true;
     (void)fields_each(e->v, &o, 0, into_maps, e);
     e->o.maps = true;
     e->o.type = OBJECT_HASH;
@@ -445,8 +436,6 @@ bool fields_put_all(struct fields_edit *e, const struct bytes *pairs, uint32_t n
     e->o.type = OBJECT_HASH;
     for (; i < n && !e->o.maps; i++) {
         struct pack_range p = pack_find(e->o.string, pairs[2 * i]);
-        if (!p.found && !compact_keeps_order(e->v))
-            p.at = p.end = pack_sorted_offset(e->o.string, pairs[2 * i]);
         if (!pack_change(e, &p, &pairs[2 * i], pairs[2 * i + 1])) break;
         note_field(e, pairs[2 * i]);
         e->o.count += !p.found;
@@ -558,8 +547,7 @@ void fields_end(struct fields_edit *e)
     } else if (e->changed && !e->v->missed) {
         object_put_collection(e->v, &e->original, &e->o);
     }
-    uint8_t kind =
-        e->only_deletes && compact_keeps_order(e->v) ? CHANGE_FIELDS_DELETED : CHANGE_FIELDS;
+    uint8_t kind = e->only_deletes ? CHANGE_FIELDS_DELETED : CHANGE_FIELDS;
     if (e->noted.size) change_note_key(e->v, &e->original, kind, buf_bytes(&e->noted));
     buf_deinit(&e->noted);
     buf_deinit(&e->key);

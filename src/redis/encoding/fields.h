@@ -1,8 +1,7 @@
 /* Access to the fields of a Redis hash, independent of its storage format. There are two formats.
  *
  * A small hash is *packed*. Its fields are stored in o->string of its meta record
- * (redis/encoding/object.h), as alternating name and value blobs in the order of insertion. Below
- * CLUSTER_VERSION_SERIALS, they must be sorted by name instead.
+ * (redis/encoding/object.h), as alternating name and value blobs in the order of insertion.
  *
  * When the fields exceed FIELDS_PACKED_MAX bytes, or a field gets an expiry, the hash moves to two
  * counted maps (redis/encoding/collection.h):

@@ -85,7 +85,7 @@ static void put_metadata(struct stream *s)
     struct counted_map_cursor p;
     struct view *v = s->c.rows.view;
     bool is_new = !counted_map_find(e, (struct bytes){0}, &p);
-    if (is_new && !s->c.o.hidden && v->cluster_version >= CLUSTER_VERSION_STREAM_ORIGINS)
+    if (is_new && !s->c.o.hidden)
         s->origin = ORIGIN_MIN + hash_mix(prng_u64(&v->random) + (uint64_t)v->now_ms) % ORIGIN_MIN;
     buf_clear(&s->value);
     put_id(&s->value, s->last);

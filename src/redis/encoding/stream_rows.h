@@ -69,8 +69,6 @@ bool stream_id_parse_start(struct bytes text, struct stream_id *id, struct reply
 bool stream_id_parse_end(struct bytes text, struct stream_id *id, struct reply *out);
 void stream_reply_id(struct stream_id id, struct reply *out);
 
-#define CLUSTER_VERSION_STREAM_ORIGINS 27 /* adds stream.origin, and feeds with STREAMENDS */
-
 struct stream {
     struct collection c;
     bool exists;                  /* the stream exists; setting this creates it in stream_end */
@@ -84,7 +82,7 @@ struct stream {
     uint64_t idmp_duplicates;     /* the number of XADDs that found their token */
     uint64_t appended;            /* the number of entries added since the stream was opened */
     /* A random number that distinguishes the streams that have had one name. RENAME and COPY keep
-     * it. It is 0 for a stream from before CLUSTER_VERSION_STREAM_ORIGINS. */
+     * it. It is 0 for a stream that release 0.13 or earlier created. */
     uint64_t origin;
     /* Scratch buffers for reading and writing the records of the stream's consumer groups. */
     struct buf key, value;

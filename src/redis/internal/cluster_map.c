@@ -25,11 +25,6 @@ static bool text_arg(struct bytes from, char *to, size_t size)
     return true;
 }
 
-static bool supports_holds(const struct map_change *c)
-{
-    return c->settings.cluster_version >= CLUSTER_VERSION_HOLDS;
-}
-
 /* Ends the holds that the group's new target contradicts. */
 static void fit_hold_to_target(struct ring_group *g)
 {
@@ -345,8 +340,7 @@ static bool check_target_hosts(struct map_change *c, const struct ring_group *g)
     return true;
 }
 
-/* MAP RETARGET group epoch node...: sets the nodes that should hold the group's voters. Before
- * CLUSTER_VERSION_HOLDS, the command is MAP TARGET and has no epoch. */
+/* MAP RETARGET group epoch node...: sets the nodes that should hold the group's voters. */
 static void map_target(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct map_change c;
@@ -355,13 +349,12 @@ static void map_target(struct view *v, const struct cmd_args *a, struct reply *o
     int64_t id, node;
     if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &id) || !map_get_group(&c, id, &g))
         return;
-    bool has_epoch = arg_is(a, 2, "retarget");
-    uint32_t first = 4 + has_epoch;
+    const uint32_t first = 5;
     if (a->count <= first || a->count > first + PAXOS_MEMBERS_MAX) {
         reply_error(out, ERR_SYNTAX);
         return;
     }
-    if (has_epoch && !map_check_hold_is_known(&c, &g, a, 4)) return;
+    if (!map_check_hold_is_known(&c, &g, a, 4)) return;
     g.target_count = 0;
     for (uint32_t i = first; i < a->count; i++) {
         if (!arg_i64(&c, a, i, &node) || !map_get_node(&c, node, &n)) return;
@@ -411,7 +404,7 @@ static void map_leader(struct view *v, const struct cmd_args *a, struct reply *o
     if (by_operator) map_put_node(&c, &target);
     if (g.leader != node || by_operator) {
         g.leader = (uint16_t)node;
-        g.hold.leader_until_ms = by_operator && supports_holds(&c) ? v->now_ms + RING_HOLD_MS : 0;
+        g.hold.leader_until_ms = by_operator ? v->now_ms + RING_HOLD_MS : 0;
         map_put_group(&c, &g);
         map_change_end(&c);
     }
@@ -510,7 +503,7 @@ static void map_cluster_version(struct view *v, const struct cmd_args *a, struct
     struct map_change c;
     int64_t version;
     if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &version)) return;
-    if (version > c.settings.cluster_version && version <= CLUSTER_VERSION) {
+    if (version > c.settings.cluster_version && version <= UINT8_MAX) {
         c.settings.cluster_version = (uint8_t)version;
         c.settings.epoch++;
         c.changed = true;
@@ -538,7 +531,6 @@ static void cmd_map(struct view *v, const struct cmd_args *a, struct reply *out)
                 {"join", map_join},
                 {"state", map_state},
                 {"report", map_report},
-                {"target", map_target},
                 {"born", map_split_done},
                 {"leader", map_leader},
                 {"split", cmd_group},
@@ -609,7 +601,7 @@ static void group_move(struct map_change *c, struct ring_group *g, const struct 
         g->target[g->target_count++] = i == at ? n.id : g->config.member[i].node;
     if (!check_target_hosts(c, g) || !zones_check_target(c, g, "choose a node in another zone"))
         return;
-    if (supports_holds(c)) g->hold.moving_to = n.id;
+    g->hold.moving_to = n.id;
     fit_hold_to_target(g);
     map_put_group(c, g);
     map_change_end(c);

@@ -34,7 +34,7 @@ struct lock_args {
     uint64_t start;   /* the transaction's age, 8 bytes; the older one wins a conflict */
     uint8_t purpose;  /* enum lock_purpose; encoded as an optional byte after `start` */
     /* The transaction expects to write nothing, and may pass slow owners (shard/lock_table.h). An
-     * optional byte after `purpose`, which release 0.13 ignores. */
+     * optional byte after `purpose`. */
     bool only_reads;
     uint64_t token; /* the lock token that this leader has granted before; 0: none yet */
     struct bytes lo, hi;

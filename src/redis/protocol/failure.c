@@ -32,7 +32,7 @@ static const struct row {
     [FAILURE_LIMIT] = REFUSED(ERR, NULL),
     [FAILURE_UNAVAILABLE] = REFUSED(ERR, NULL),
     [FAILURE_STRING_TOO_LARGE] = REFUSED(ERR,
-        "string exceeds maximum allowed size (512 MiB, or 32 MiB until the cluster is upgraded)"),
+        "string exceeds maximum allowed size (512 MiB)"),
     [FAILURE_PATTERN_TOO_COSTLY] = REFUSED(ERR,
         "matching the pattern takes too long; use a simpler pattern"),
     [FAILURE_SCRIPTING_DISABLED] = REFUSED(ERR,

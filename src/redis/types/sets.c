@@ -872,7 +872,6 @@ static void dump_list(const struct compact_list *l, uint8_t target, struct buf *
     rdb_put_string(out, buf_bytes(&pack));
 }
 
-/* Only a node of 0.13 can have begun a compact set without finishing it. */
 static bool set_dump(struct view *v, const struct object *o, struct dump_part *part, size_t end,
                      struct buf *out)
 {
@@ -890,13 +889,12 @@ static bool put_element_items(void *to, const struct counted_map_cursor *p)
     return value_items_put(to, collection_member(p->key));
 }
 
-/* A node of 0.13 may serve the other parts of a set that is not numbered, and it counts ranks in
- * the order of the map. So such a set is not divided, unless that node has begun it. */
+/* A compact set that is not numbered is never divided, because a node of 1.0.0-rc.1 would count the
+ * ranks of the other parts in the order of the map. */
 static void set_put_items(struct view *v, const struct object *o, struct value_items *to)
 {
     struct compact_list l;
-    if (!compact_fits(o) || (to->from && !o->numbered))
-        return collection_each(v, o, to->from, put_element_items, to);
+    if (!compact_fits(o)) return collection_each(v, o, to->from, put_element_items, to);
     compact_list_set(v, o, &l);
     for (uint64_t rank = to->from; rank < l.count; rank++)
         if (!value_items_put(to, compact_member_at(&l, (uint32_t)rank)) && o->numbered) return;

@@ -284,7 +284,7 @@ static void find_claimable(const struct read *r, struct stream *s, struct stream
     struct stream_pending p;
     struct counted_map_cursor at = {0}, entry;
     struct stream_span all = stream_untimed(s, g);
-    if (all.count > UNTIMED_MAX && v->cluster_version >= CLUSTER_VERSION_CLAIM) {
+    if (all.count > UNTIMED_MAX) {
         uint64_t count = all.count < TIMED_CHANGES_MAX ? all.count : TIMED_CHANGES_MAX;
         stream_timed_extend(s, g, all.rank, count);
         all.rank += count, all.count -= count; /* the index sorts after the pending entries */

@@ -198,7 +198,7 @@ static uint32_t count_whole_voters(struct sim *s, uint32_t group, const struct p
 bool members_may_all_be_damaged(struct sim *s)
 {
     struct node *newest = members_newest_map(s);
-    if (!newest || node_cluster_version(newest) < CLUSTER_VERSION) return false;
+    if (!newest) return false;
     for (uint32_t i = 0; i < s->nodes; i++)
         if (!member_store_is_intact(&s->member[i])) return false;
     for (uint32_t g = 0; g < s->groups; g++) {

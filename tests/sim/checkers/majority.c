@@ -118,16 +118,11 @@ bool majority_lacks_any_group(struct sim *s, struct node_set hosts)
     return false;
 }
 
-/* Returns true if, for any node, the group is being absorbed by its neighbour under the rules of
- * release 0.13, which need group 0. */
-static bool merge_needs_group_0(struct sim *s, uint32_t group)
+/* Returns true if some node serves no client until group 0 has raised the cluster version. */
+static bool upgrade_needs_group_0(const struct sim *s)
 {
-    struct ring_row row;
     for (uint32_t i = 0; i < s->nodes; i++)
-        if (s->member[i].state == MEMBER_UP &&
-            node_ring_row(s->member[i].node, RING_ROW_GROUP, s->group_id[group], &row) &&
-            row.group.merging && s->member[i].node->ring.cluster_version == CLUSTER_VERSION_MIN)
-            return true;
+        if (s->member[i].state == MEMBER_UP && node_awaits_upgrade(s->member[i].node)) return true;
     return false;
 }
 
@@ -149,7 +144,7 @@ bool majority_must_serve(struct sim *s, struct node_set hosts, uint16_t slot)
 {
     for (uint32_t g = 0; g < s->groups; g++) {
         if (!owns_slot(s, g, slot) || !majority_holds_group(s, hosts, g)) continue;
-        return !merge_needs_group_0(s, g) || majority_holds_group(s, hosts, sim_group_find(s, 0));
+        return !upgrade_needs_group_0(s) || majority_holds_group(s, hosts, sim_group_find(s, 0));
     }
     return false;
 }
@@ -160,7 +155,7 @@ struct node_set majority_candidates(struct sim *s, uint16_t slot)
     struct node_set hosts = {0};
     for (uint32_t g = 0; g < s->groups; g++) {
         if (!owns_slot(s, g, slot)) continue;
-        uint32_t other = merge_needs_group_0(s, g) ? sim_group_find(s, 0) : g;
+        uint32_t other = upgrade_needs_group_0(s) ? sim_group_find(s, 0) : g;
         for (uint32_t i = 0; i < s->nodes; i++)
             if (view_on(s, i, g, &v) || view_on(s, i, other, &v)) node_set_add(&hosts, i);
     }

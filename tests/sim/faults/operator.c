@@ -321,9 +321,9 @@ static bool is_history_reply(const struct operator* o, struct parsed_reply v)
 
 static void handle_reply(struct operator* o, struct bytes raw)
 {
-    static const char *const words[] = {"TRYAGAIN",  "CLUSTERDOWN",    "OOM",
-                                        "REFUSED",   "ERR there is",   "ERR node",
-                                        "ERR group", "ERR a capacity", "IOERR"};
+    static const char *const words[] = {
+        "TRYAGAIN",  "CLUSTERDOWN",    "OOM",   "REFUSED", "ERR there is", "ERR node",
+        "ERR group", "ERR a capacity", "IOERR", "LOADING"};
     struct sim *s = o->s;
     struct parsed_reply v = reply_parse(raw);
     world_hash_event(s->w, 'O', hash64(raw, 0), 0);

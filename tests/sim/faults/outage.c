@@ -3,7 +3,6 @@
  * the partition takes the majority from one group while another group keeps it, and begins while a
  * transaction of both groups commits. Sometimes the nodes are frozen instead of cut off, or only
  * single links break, so that no node reaches all others. */
-#include "node/cluster/relay.h"
 #include "node/replica/replica.h"
 #include "sim/checkers/majority.h"
 #include "sim/checkers/progress.h"
@@ -81,11 +80,7 @@ static void freeze(struct nemesis *n, struct node_set hosts, uint64_t time)
 static bool can_relay(const struct sim *s)
 {
     uint32_t running = 0;
-    for (const struct member *m = s->member; m < s->member + s->nodes; m++) {
-        if (m->state != MEMBER_UP) continue;
-        if (m->node->ring.cluster_version < CLUSTER_VERSION_RELAY) return false;
-        running++;
-    }
+    for (uint32_t i = 0; i < s->nodes; i++) running += s->member[i].state == MEMBER_UP;
     return running >= 3;
 }
 

@@ -156,7 +156,7 @@ static bool is_rejection(struct bytes text)
                                            "ERR the idempotency token has expired"};
     for (size_t i = 0; i < COUNT_OF(prefixes); i++)
         if (bytes_starts_with(text, prefixes[i])) return true;
-    return reply_find(text, "is available once all nodes are upgraded").data;
+    return false;
 }
 
 bool sim_error_stops_script(struct bytes text)

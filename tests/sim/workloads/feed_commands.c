@@ -35,16 +35,14 @@ static const char edit_script[] =
     "if choice == 0 then r('RENAME', a, b) elseif choice < 6 then\n"
     " for i = 1, 15 do own[1](i) end else own[choice % #own + 1](0) end";
 
-/* ARGV[1] is not empty if the order of fields and members may differ. */
 static const char read_script[] =
     "local r, k = redis.pcall, KEYS[1]\n"
-    "local function listed(all) if ARGV[1] ~= '' then table.sort(all) end return all end\n"
     "local t = r('TYPE', k).ok\n"
     "if t == 'stream' then local p = r('XPENDING', k, 'g', '-', '+', 1000)\n"
     " for _, row in ipairs(p) do row[3] = 0 end\n"
     " return {r('XRANGE', k, '-', '+'), p.err and {} or p} end\n"
-    "if t == 'set' then return listed(r('SMEMBERS', k)) end\n"
-    "if t == 'hash' then local names = listed(r('HKEYS', k))\n"
+    "if t == 'set' then return r('SMEMBERS', k) end\n"
+    "if t == 'hash' then local names = r('HKEYS', k)\n"
     " return {names, r('HMGET', k, unpack(names))} end\n"
     "return {t, t == 'zset' and r('ZRANGE', k, 0, -1, 'WITHSCORES') or r('LRANGE', k, 0, -1)}";
 
@@ -176,12 +174,6 @@ static void take_entry(struct feed_commands *w, struct parsed_reply fields)
 
 /* ---- the reader ---- */
 
-/* A collection from before the end of an upgrade has no order. */
-static const char *order_may_differ(const struct feed_commands *w)
-{
-    return sim_has(w->reader.s, SIM_WITH_UPGRADE) ? "1" : "";
-}
-
 static bool next_read(void *ctx, struct sim_client *c)
 {
     struct feed_commands *w = ctx;
@@ -203,8 +195,7 @@ static bool next_read(void *ctx, struct sim_client *c)
         return PUT(c, "FEED COPY", "FEED", "COPY", key_name(w->copied_key, name), number, "0",
                    "1000000");
     case STEP_AUDIT:
-        return PUT(c, "an audit", "EVAL_RO", read_script, "1", key_name(w->audited, name),
-                   order_may_differ(w));
+        return PUT(c, "an audit", "EVAL_RO", read_script, "1", key_name(w->audited, name));
     default: return false;
     }
 }
@@ -230,8 +221,8 @@ static bool model_has(struct feed_commands *w, struct bytes raw)
     char name[16];
     SCOPED_BUF reply = {0};
     struct bytes arg[] = {BYTES("EVAL_RO"), bytes_str(read_script), BYTES("1"),
-                          bytes_str(key_name(w->audited, name)), bytes_str(order_may_differ(w))};
-    run_in_model(w, arg, 5, &reply);
+                          bytes_str(key_name(w->audited, name))};
+    run_in_model(w, arg, 4, &reply);
     return bytes_equal(buf_bytes(&reply), raw);
 }
 

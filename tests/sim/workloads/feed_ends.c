@@ -105,7 +105,6 @@ static void take_entry(struct feed_ends *w, struct parsed_reply fields)
         cover->feed_ends++;
         cover->feed_ends_expired += bytes_equal(reply_field(fields, "op"), BYTES("expired"));
         cover->feed_ends_undone += bytes_equal(origin, BYTES("1"));
-        cover->feed_ends_upgraded += bytes_equal(origin, BYTES("0"));
     }
 }
 
@@ -173,12 +172,10 @@ static void on_read(void *ctx, struct sim_client *c, enum request_outcome how, s
     SIM_COUNT(w->reader.s, feed_ends_audits);
 }
 
-/* An upgrade may remain unfinished. */
 static bool reader_accepts(void *ctx, const struct sim_client *c, struct bytes text)
 {
     const struct sim *s = c->pool->s;
     (void)ctx;
-    if (bytes_starts_with(text, "ERR STREAMENDS needs")) return sim_has(s, SIM_WITH_UPGRADE);
     return s->result->cover.disk_full && reply_find(text, "has stopped").data;
 }
 

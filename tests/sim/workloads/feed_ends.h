@@ -4,7 +4,7 @@
  * so the logs are exact even if replies are lost. After the faults, the feed's events for each key
  * must equal its log. A missing, wrong or additional event is reported as SIM_LIVENESS.
  *
- * During a rolling upgrade, the clients only add entries until the feed exists. */
+ * The clients only add entries until the feed exists. */
 #ifndef SYNOD_SIM_WORKLOADS_FEED_ENDS_H
 #define SYNOD_SIM_WORKLOADS_FEED_ENDS_H
 

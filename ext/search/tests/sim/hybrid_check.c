@@ -90,8 +90,6 @@ static const char *check_ranking(struct scan *s, const struct rows *r, int which
 const char *hybrid_check(struct scan *s, struct bytes reply)
 {
     struct rows r;
-    if (s->view->cluster_version < SEARCH_CLUSTER_VERSION_HYBRID)
-        return reply_is_error(reply) ? NULL : "a hybrid search has run before the upgrade";
     if (reply_is_error(reply)) return search_scan_check(s, reply);
     if (!read_rows(reply, &r)) return "a hybrid search omits a part of its total";
     const char *problem = check_ranking(s, &r, TEXT);

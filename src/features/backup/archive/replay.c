@@ -694,7 +694,6 @@ bool replay_run(const struct replay_options *options, struct replay_result *resu
     struct replay_options next = *options;
     char damage[REPLAY_ERROR_MAX] = "", time[ARCHIVE_TIME_MAX];
     int64_t intact_ms;
-    if (next.engine) engine_divide_rows(next.engine);
     if (!next.full && next.catalog) next.full = plan_choose_full(next.catalog, next.to_ms, 0);
     while (!attempt(&next, result, &intact_ms)) {
         if (options->full || !avoid_damage(&next, intact_ms)) {

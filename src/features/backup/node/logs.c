@@ -13,10 +13,9 @@
 #include "base/mem.h"
 
 /* Uploads count as stopped after this long, and a nearly full disk waits this long for them. */
-#define FULL_DISK_WAIT_MS       5000
-#define ALIAS_FIRST             ((uint32_t)RING_GROUP_ID_MAX + 1)
-#define COPY_BYTES              (1u << 20) /* for each write of the WAL */
-#define CLUSTER_VERSION_ALIASES 27
+#define FULL_DISK_WAIT_MS 5000
+#define ALIAS_FIRST       ((uint32_t)RING_GROUP_ID_MAX + 1)
+#define COPY_BYTES        (1u << 20) /* for each write of the WAL */
 
 static void free_values(struct map *m)
 {
@@ -328,8 +327,7 @@ bool backup_drop_log(struct group *g, bool may_wait)
     struct backup *b = backup_of(n);
     if (!backup_keeps_log(n, g->id)) return false;
     bool is_copied = has_alias(&b->logs, g->id);
-    if (!is_copied && may_wait && !n->wal_status.full &&
-        n->ring.cluster_version >= CLUSTER_VERSION_ALIASES) {
+    if (!is_copied && may_wait && !n->wal_status.full) {
         if (!b->logs.copy.alias) begin_copy(b, g);
         return true;
     }

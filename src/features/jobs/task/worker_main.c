@@ -219,7 +219,6 @@ static bool read_dump(struct work *w, struct bytes payload)
     struct reader r = reader_of(payload);
     struct rdb_options options = {.now_ms = (int64_t)reader_u64(&r)};
     options.exact_streams = reader_u8(&r);
-    options.plain_sets = reader_u8(&r);
     struct bytes dump = reader_take(&r, reader_remaining(&r));
     if (rdb_payload_check(dump) &&
         rdb_payload_commands(dump, options, RESTORE_WORKER_OUTPUT_MAX, &commands, error))

@@ -720,7 +720,7 @@ TEST(a_join_from_an_earlier_release_fails_and_keeps_its_permissions)
     struct cluster c;
     struct job_spec spec;
     SCOPED_BUF encoded = {0};
-    cluster_init_held(&c, 3, 1, 3);
+    cluster_init(&c, 3, 1, 3);
     struct client *k = client_open(&c, 0);
     struct bytes word[] = {BYTES("j"),  BYTES("MAP"),   BYTES("GREP"),
                            BYTES("b*"), BYTES("MATCH"), BYTES("a*")};

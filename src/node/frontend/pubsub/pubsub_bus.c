@@ -36,8 +36,7 @@
  * before its participants start recovery (coordinator/commit/txn_recover.c). */
 #define CONFIRM_TIMEOUT_NS (1000 * MS)
 /* The longest time for which UNSUBSCRIBE waits for a write that has counted its client. */
-#define COUNTED_WAIT_NS       (500 * MS)
-#define CLUSTER_VERSION_DROPS 27 /* adds the record 'x' */
+#define COUNTED_WAIT_NS (500 * MS)
 
 /* ---- sending to other nodes ---- */
 
@@ -141,7 +140,6 @@ static void drop_message_for(struct peer *p, const struct message *message)
 {
     struct pubsub_bus *bus = p->node->pubsub.bus;
     bus->dropped++;
-    if (node_cluster_version(p->node) < CLUSTER_VERSION_DROPS) return;
     gap_add(&bus->peer[node_position(p->id)].gap, message->channel);
     bus->peers_due = true;
 }

@@ -160,7 +160,13 @@ static void report_outage(struct diagnosis *d, const struct tally *t)
 
 static void check_groups(struct diagnosis *d, const struct tally *t)
 {
-    if (t->leaderless || !t->groups)
+    if (node_awaits_upgrade(d->node))
+        doctor_add(d, FINDING_OUTAGE, SEVERITY_CRITICAL, 0,
+                   "the cluster has version %u, and serves no client until a majority of the nodes "
+                   "runs this release",
+                   d->node->ring.cluster_version)
+            ->remedy = FINDING_UPGRADE_UNFINISHED;
+    else if (t->leaderless || !t->groups)
         report_outage(d, t);
     else if (t->fragile && t->voters_min >= 3)
         doctor_add(d, FINDING_NO_SPARE, SEVERITY_WARNING, 0,
