@@ -46,6 +46,23 @@ void fields_millionths(struct fields *f, const char *name, uint64_t value)
     fields_add(f, &(struct field){FIELD_IS_MILLIONTHS, bytes_str(name), value});
 }
 
+void fields_hundredths(struct fields *f, const char *name, double value, const char *unit)
+{
+    fields_add(f, &(struct field){FIELD_IS_HUNDREDTHS, bytes_str(name),
+                                  (uint64_t)(value * 100 + 0.5), bytes_str(unit)});
+}
+
+void fields_size(struct fields *f, const char *name, uint64_t bytes)
+{
+    fields_add(f, &(struct field){FIELD_IS_SIZE, bytes_str(name), bytes});
+}
+
+void fields_record(struct fields *f, const char *name, const struct fields *members)
+{
+    fields_add(
+        f, &(struct field){FIELD_IS_RECORD, bytes_str(name), .text = buf_bytes(&members->encoded)});
+}
+
 void fields_bytes(struct fields *f, const char *name, struct bytes text)
 {
     fields_add(f, &(struct field){FIELD_IS_TEXT, bytes_str(name), .text = text});
@@ -99,6 +116,25 @@ int64_t fields_integer(const struct fields *f, const char *name)
     return fits ? (int64_t)found.number : 0;
 }
 
+static void put_size(uint64_t bytes, struct buf *out)
+{
+    const char *unit = "BKMGTP";
+    double number = (double)bytes;
+    for (; number >= 1024 && unit[1]; unit++) number /= 1024;
+    buf_printf(out, "%.*f%c", *unit == 'B' ? 0 : 2, number, *unit);
+}
+
+static void put_record(struct bytes encoded, struct buf *out)
+{
+    struct field member;
+    for (struct reader r = reader_of(encoded); fields_next(&r, &member);) {
+        buf_append_bytes(out, member.name);
+        buf_u8(out, '=');
+        field_put_value(&member, out);
+        if (reader_remaining(&r)) buf_u8(out, ',');
+    }
+}
+
 void field_put_value(const struct field *field, struct buf *out)
 {
     switch (field->kind) {
@@ -106,6 +142,11 @@ void field_put_value(const struct field *field, struct buf *out)
     case FIELD_IS_TEXT: return buf_append_bytes(out, field->text);
     case FIELD_IS_SIGNED: return buf_printf(out, "%" PRId64, (int64_t)field->number);
     case FIELD_IS_UNSIGNED: return buf_printf(out, "%" PRIu64, field->number);
+    case FIELD_IS_SIZE: return put_size(field->number, out);
+    case FIELD_IS_RECORD: return put_record(field->text, out);
+    case FIELD_IS_HUNDREDTHS:
+        buf_printf(out, "%" PRIu64 ".%02" PRIu64, field->number / 100, field->number % 100);
+        return buf_append_bytes(out, field->text);
     case FIELD_IS_MILLIONTHS:
         return buf_printf(out, "%" PRIu64 ".%06" PRIu64, field->number / 1000000,
                           field->number % 1000000);

@@ -13,6 +13,9 @@ enum field_kind {
     FIELD_IS_SIGNED,
     FIELD_IS_UNSIGNED,
     FIELD_IS_MILLIONTHS, /* an unsigned number that is shown with six decimals */
+    FIELD_IS_HUNDREDTHS, /* likewise with two decimals, and followed by the unit in `text` */
+    FIELD_IS_SIZE,       /* bytes, which are shown like "1.50K", as in Redis */
+    FIELD_IS_RECORD,     /* `text` has encoded fields, which are shown like "keys=3,expires=0" */
 };
 
 /* One element of a list. It is valid until the list next changes. */
@@ -24,7 +27,7 @@ struct field {
 };
 
 struct fields {
-    struct buf encoded; /* only for this process */
+    struct buf encoded; /* only for this program */
 };
 
 static inline void fields_deinit(struct fields *f)
@@ -45,6 +48,9 @@ void fields_heading(struct fields *f, const char *name);
 void fields_i64(struct fields *f, const char *name, int64_t value);
 void fields_u64(struct fields *f, const char *name, uint64_t value);
 void fields_millionths(struct fields *f, const char *name, uint64_t value);
+void fields_hundredths(struct fields *f, const char *name, double value, const char *unit);
+void fields_size(struct fields *f, const char *name, uint64_t bytes);
+void fields_record(struct fields *f, const char *name, const struct fields *members);
 void fields_bytes(struct fields *f, const char *name, struct bytes text);
 void fields_text(struct fields *f, const char *name, const char *text);
 void fields_printf(struct fields *f, const char *name, const char *format, ...)

@@ -526,50 +526,57 @@ TEST(info_and_local_settings_cover_the_lanes_of_one_host)
     cluster_deinit(&c);
 }
 
-static void expect_merged(void (*merge)(struct bytes, struct buf *), const char *first,
-                          const char *second, const char *expected)
+static void expect_merged(void (*merge)(struct bytes, struct buf *), struct bytes first,
+                          struct bytes second, const char *expected)
 {
     SCOPED_BUF parts = {0};
     SCOPED_BUF out = {0};
-    SCOPED_FIELDS own = {0};
-    lane_parse_info(bytes_str(first), &own);
-    buf_u8(&parts, 2);
-    buf_blob(&parts, merge == lane_merge_info ? buf_bytes(&own.encoded) : bytes_str(first));
-    buf_u8(&parts, 0);
-    buf_blob(&parts, bytes_str(second));
+    buf_u8(&parts, 2), buf_blob(&parts, first);
+    buf_u8(&parts, 0), buf_blob(&parts, second);
     merge(buf_bytes(&parts), &out);
-    buf_u8(&out, 0);
-    assert_string_equal((const char *)out.data, expected);
+    EXPECT_BYTES(buf_bytes(&out), expected);
+}
+
+static void put_lane_info(struct fields *f, uint64_t lane)
+{
+    SCOPED_FIELDS stats = {0};
+    fields_heading(f, "A");
+    fields_u64(f, "uptime_in_seconds", 5 + lane);
+    fields_u64(f, "keyspace_hits", 1 + lane);
+    fields_hundredths(f, "used_memory_rss_human", lane ? 2.5 : 1.25, "M");
+    fields_hundredths(f, "used_memory_peak_perc", lane ? 90.5 : 80, "%");
+    fields_size(f, "used_memory_human", 768);
+    fields_u64(f, "maxmemory", 0);
+    fields_u64(f, "disk_full", lane);
+    fields_u64(f, "encrypted_ppm", 9 - 2 * lane);
+    fields_u64(f, "backup_errors", 3);
+    fields_text(f, "module", "x"), fields_text(f, "module", "y");
+    if (lane) fields_u64(f, "only_here", 4);
+    fields_heading(f, "B");
+    fields_u64(&stats, "calls", lane ? 3 : 1), fields_u64(&stats, "usec", lane ? 12 : 2);
+    fields_hundredths(&stats, "usec_per_call", lane ? 4 : 2, "");
+    fields_u64(&stats, "failed_calls", !lane);
+    fields_record(f, "cmdstat_get", &stats);
 }
 
 TEST(info_fields_are_merged_by_their_kind)
 {
+    SCOPED_FIELDS first = {0};
+    SCOPED_FIELDS second = {0};
+    put_lane_info(&first, 0), put_lane_info(&second, 1);
     expect_merged(
-        lane_merge_info,
-        "# A\r\nuptime_in_seconds:5\r\nkeyspace_hits:1\r\nused_memory_rss_human:1.25M\r\n"
-        "disk_full:0\r\nencrypted_ppm:9\r\nbackup_errors:3\r\nmodule:x\r\nmodule:y\r\n\r\n"
-        "# B\r\ncmdstat_get:calls=1,usec=2,usec_per_call=2.00,failed_calls=1\r\n",
-        "# A\r\nuptime_in_seconds:6\r\nkeyspace_hits:2\r\nused_memory_rss_human:2.50M\r\n"
-        "disk_full:1\r\nencrypted_ppm:7\r\nbackup_errors:3\r\nmodule:x\r\nmodule:y\r\ndb1:keys="
-        "4\r\n"
-        "\r\n# B\r\ncmdstat_get:calls=3,usec=12,usec_per_call=4.00,failed_calls=0\r\n",
+        lane_merge_info, buf_bytes(&first.encoded), buf_bytes(&second.encoded),
         "# A\r\nuptime_in_seconds:5\r\nkeyspace_hits:3\r\nused_memory_rss_human:3.75M\r\n"
-        "disk_full:1\r\nencrypted_ppm:7\r\nbackup_errors:3\r\nmodule:x\r\nmodule:y\r\ndb1:keys="
-        "4\r\n"
+        "used_memory_peak_perc:90.50%\r\nused_memory_human:1.50K\r\nmaxmemory:0\r\ndisk_full:1\r\n"
+        "encrypted_ppm:7\r\nbackup_errors:3\r\nmodule:x\r\nmodule:y\r\nonly_here:4\r\n"
         "\r\n# B\r\ncmdstat_get:calls=4,usec=14,usec_per_call=3.50,failed_calls=1\r\n");
-}
-
-TEST(percentages_of_lanes_are_not_added_up)
-{
-    expect_merged(lane_merge_info, "# A\r\nused_memory_peak_perc:80.00%\r\n",
-                  "# A\r\nused_memory_peak_perc:90.50%\r\n",
-                  "# A\r\nused_memory_peak_perc:90.50%\r\n");
 }
 
 TEST(the_samples_of_a_metric_stay_together)
 {
-    expect_merged(lane_merge_metrics, "# HELP a x\n# TYPE a gauge\na 1\n# HELP b y\nb{k=\"v\"} 2\n",
-                  "# HELP a x\n# TYPE a gauge\na 3\n# HELP c z\nc 4\n",
+    expect_merged(lane_merge_metrics,
+                  BYTES("# HELP a x\n# TYPE a gauge\na 1\n# HELP b y\nb{k=\"v\"} 2\n"),
+                  BYTES("# HELP a x\n# TYPE a gauge\na 3\n# HELP c z\nc 4\n"),
                   "# HELP a x\n# TYPE a gauge\na{lane=\"2\"} 1\na{lane=\"0\"} 3\n"
                   "# HELP b y\nb{lane=\"2\",k=\"v\"} 2\n# HELP c z\nc{lane=\"0\"} 4\n");
 }

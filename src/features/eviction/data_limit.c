@@ -683,12 +683,8 @@ static bool admit(struct node *n, uint64_t dbs, size_t bytes)
 /* Appends a field, and its form for people as Redis writes it. */
 static void put_size(const char *name, uint64_t bytes, struct fields *out)
 {
-    const char *unit = "BKMGTP";
-    double number = (double)bytes;
-    for (; number >= 1024 && unit[1]; unit++) number /= 1024;
     fields_u64(out, name, bytes);
-    fields_printf(out, field_name("%s_human", name).text, "%.*f%c", *unit == 'B' ? 0 : 2, number,
-                  *unit);
+    fields_size(out, field_name("%s_human", name).text, bytes);
 }
 
 /* Reports each database that has data or a limit of its own, and always database 0. */

@@ -9,11 +9,14 @@ static void put_stats(const struct command *c, const struct command_stat *u, voi
 {
     char name[COMMAND_NAME_MAX];
     command_full_name(c, name);
-    fields_printf(ctx, field_name("cmdstat_%s", name).text,
-                  "calls=%llu,usec=%llu,usec_per_call=%.2f,rejected_calls=%llu,failed_calls=%llu",
-                  (unsigned long long)u->latency.count, (unsigned long long)u->latency.sum_us,
-                  u->latency.count ? (double)u->latency.sum_us / (double)u->latency.count : 0,
-                  (unsigned long long)u->rejected, (unsigned long long)u->failed);
+    SCOPED_FIELDS stats = {0};
+    fields_u64(&stats, "calls", u->latency.count);
+    fields_u64(&stats, "usec", u->latency.sum_us);
+    fields_hundredths(&stats, "usec_per_call",
+                      (double)u->latency.sum_us / (double)u64_max(u->latency.count, 1), "");
+    fields_u64(&stats, "rejected_calls", u->rejected);
+    fields_u64(&stats, "failed_calls", u->failed);
+    fields_record(ctx, field_name("cmdstat_%s", name).text, &stats);
 }
 
 void command_report_calls(struct node *n, struct fields *out)
@@ -50,10 +53,12 @@ void command_report_latencies(struct node *n, struct fields *out)
 void command_report_errors(struct node *n, struct fields *out)
 {
     const struct error_stat *error = n->command_stats.error;
-    for (const struct error_stat *e = error; e < error + COMMAND_STATS_ERRORS_MAX; e++)
-        if (e->count > e->baseline)
-            fields_printf(out, field_name("errorstat_%s", e->name).text, "count=%llu",
-                          (unsigned long long)(e->count - e->baseline));
+    for (const struct error_stat *e = error; e < error + COMMAND_STATS_ERRORS_MAX; e++) {
+        SCOPED_FIELDS stats = {0};
+        if (e->count <= e->baseline) continue;
+        fields_u64(&stats, "count", e->count - e->baseline);
+        fields_record(out, field_name("errorstat_%s", e->name).text, &stats);
+    }
 }
 
 /* ---- Prometheus metrics ---- */

@@ -20,6 +20,7 @@
 #include "node/report/report.h"
 #include "node/frontend/port_role.h"
 
+#include <math.h>
 #include <stdio.h>
 
 typedef void info_section(struct node *n, struct fields *out);
@@ -128,10 +129,10 @@ static void info_memory(struct node *n, struct fields *out)
     fields_u64(out, "value_cache_limit_bytes", cache.bytes_max);
     fields_u64(out, "value_cache_hits", cache.hits);
     fields_u64(out, "value_cache_misses", cache.misses);
-    fields_printf(out, "used_memory_rss_human", "%.2fM", (double)memory / 1048576.0);
-    fields_printf(out, "used_memory_peak_human", "%.2fM", (double)peak / 1048576.0);
-    fields_printf(out, "used_memory_peak_perc", "%.2f%%",
-                  memory < peak ? 100.0 * (double)memory / (double)peak : 100.0);
+    fields_hundredths(out, "used_memory_rss_human", (double)memory / 1048576.0, "M");
+    fields_hundredths(out, "used_memory_peak_human", (double)peak / 1048576.0, "M");
+    fields_hundredths(out, "used_memory_peak_perc",
+                      memory < peak ? 100.0 * (double)memory / (double)peak : 100.0, "%");
     fields_u64(out, "used_memory_vm_eval", script_engine_memory(n->scripts.engine));
     fields_u64(out, "number_of_cached_scripts", script_engine_count(n->scripts.engine));
     fields_u64(out, "number_of_functions", n->scripts.names);
@@ -387,13 +388,15 @@ static void info_keyspace(struct node *n, struct fields *out)
             keys[db] += s->key_counts.db[db].keys;
         is_partial |= n->group[i]->row.state == RING_GROUP_SERVING && !host_stores(n, n->group[i]);
     }
-    for (int db = 0; db < KEYS_DATABASES; db++)
-        if (keys[db])
-            fields_printf(out, field_name("db%d", db).text, "keys=%lld,expires=%.0f,avg_ttl=%.0f",
-                          (long long)keys[db], expiry_stats_get(n, db).share * (double)keys[db],
-                          expiry_stats_get(n, db).ttl_ms);
-        else if (is_partial && db < (int)node_databases(n))
-            fields_text(out, field_name("db%d", db).text, "keys=0,expires=0,avg_ttl=0");
+    for (int db = 0; db < KEYS_DATABASES; db++) {
+        SCOPED_FIELDS stats = {0};
+        if (!keys[db] && !(is_partial && db < (int)node_databases(n))) continue;
+        fields_i64(&stats, "keys", keys[db]);
+        fields_i64(&stats, "expires",
+                   keys[db] ? llrint(expiry_stats_get(n, db).share * (double)keys[db]) : 0);
+        fields_i64(&stats, "avg_ttl", keys[db] ? llrint(expiry_stats_get(n, db).ttl_ms) : 0);
+        fields_record(out, field_name("db%d", db).text, &stats);
+    }
 }
 
 /* Reports the database snapshots that this node coordinated, how long the groups that it leads were

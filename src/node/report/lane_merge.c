@@ -5,15 +5,12 @@
 #include "base/mem.h"
 #include "node/report/info_fields.h"
 
-#include <stdio.h>
-#include <stdlib.h>
-
 /* ---- named texts in the order of their first use ---- */
 
 struct item {
     struct bytes name;
     struct buf text;
-    struct field first;         /* the value of the first lane that has the INFO field */
+    struct field value;         /* of an INFO field, over the lanes so far; a record is in `text` */
     const struct item *section; /* of an INFO field; NULL for a heading */
 };
 
@@ -64,7 +61,7 @@ static struct bytes take_until(struct bytes *rest, const char *stops)
 
 /* ---- INFO ---- */
 
-enum merge { MERGE_FIRST, MERGE_SUM, MERGE_MAX, MERGE_MIN, MERGE_PAIRS };
+enum merge { MERGE_FIRST, MERGE_SUM, MERGE_MAX, MERGE_MIN };
 
 /* The first matching pattern decides. The other counters are added up, and so are the gauges with
  * `adds_up`. */
@@ -73,10 +70,10 @@ static const struct {
     const char *patterns;
 } rules[] = {
     {MERGE_FIRST, "backup_*"}, /* every node reports the figures of the cluster */
-    {MERGE_PAIRS, "db[0-9]* cmdstat_* errorstat_*"},
     {MERGE_MAX, "*_perc feed_readers*"},
     {MERGE_SUM,
-     "lanes_up *_clients maxclients tracking_total_* used_memory_rss* used_memory_peak* "
+     "db[0-9]* cmdstat_* errorstat_* lanes_up *_clients maxclients tracking_total_* "
+     "used_memory_rss* used_memory_peak* "
      "used_memory_vm_eval used_memory_lua node_memory_budget memtable_* value_cache_* wal_segments "
      "wal_reserve_bytes wal_retained_bytes engine_*_bytes engine_keys_estimate "
      "engine_files_* engine_compactions_running instantaneous_ops_per_sec "
@@ -96,111 +93,35 @@ static enum merge rule_for(struct bytes name)
     return f && (f->type == INFO_COUNTER || f->adds_up) ? MERGE_SUM : MERGE_FIRST;
 }
 
-/* A decimal number, which a unit may follow, as in "1.50M". */
-struct number {
-    double value;
-    int decimals;
-    char unit[8];
-};
-
-static struct number number_parse(struct bytes text)
+static void merge_number(enum merge how, struct field *sum, const struct field *f)
 {
-    char copy[40], *end;
-    snprintf(copy, sizeof copy, "%.*s", (int)(text.size < 32 ? text.size : 32),
-             text.size ? (const char *)text.data : "");
-    struct number n = {strtod(copy, &end)};
-    const char *point = strchr(copy, '.');
-    n.decimals = point && point < end ? (int)(end - point - 1) : 0;
-    snprintf(n.unit, sizeof n.unit, "%s", end);
-    return n;
-}
-
-static double unit_bytes(const char *unit)
-{
-    const char *units = "KMGTP", *at = unit[0] ? strchr(units, unit[0]) : NULL;
-    return at ? (double)(1ull << 10 * (at - units + 1)) : 1;
-}
-
-static struct number number_of(const struct field *f)
-{
-    if (f->kind == FIELD_IS_TEXT) return number_parse(f->text);
-    if (f->kind == FIELD_IS_MILLIONTHS) return (struct number){(double)f->number / 1e6, 6};
-    return (struct number){f->kind == FIELD_IS_SIGNED ? (double)(int64_t)f->number
-                                                      : (double)f->number};
-}
-
-/* The result has the unit and the decimals of `n`. */
-static struct number merge_numbers(enum merge how, struct number n, struct number m)
-{
-    double other = m.value * unit_bytes(m.unit) / unit_bytes(n.unit);
+    bool is_above = f->kind == FIELD_IS_SIGNED ? (int64_t)f->number > (int64_t)sum->number
+                                               : f->number > sum->number;
     if (how == MERGE_SUM)
-        n.value += other;
-    else if ((how == MERGE_MAX) == (other > n.value))
-        n.value = other;
-    return n;
+        sum->number += f->number;
+    else if ((how == MERGE_MAX) == is_above)
+        sum->number = f->number;
 }
 
-static void put_number(struct number n, struct buf *out)
+/* Adds up two records with the same members. A mean is computed anew. */
+static void merge_record(struct item *item, const struct field *f)
 {
-    buf_printf(out, "%.*f%s", n.decimals, n.value, n.unit);
-}
-
-/* Adds up two lists such as "calls=2,usec=6,usec_per_call=3.00". A mean is computed anew. */
-static void merge_pairs(struct bytes a, struct bytes b, struct buf *out)
-{
-    double first = 0, previous = 0;
-    for (bool is_first = true; a.size; is_first = false) {
-        struct bytes name = take_until(&a, "="), x = take_until(&a, ",");
-        (void)take_until(&b, "=");
-        struct bytes y = take_until(&b, ",");
-        buf_printf(out, "%s%.*s=", is_first ? "" : ",", (int)name.size, (const char *)name.data);
-        if (bytes_equal(name, BYTES("usec_per_call"))) {
-            buf_printf(out, "%.2f", first > 0 ? previous / first : 0);
-            continue;
-        }
-        enum merge how = bytes_equal(name, BYTES("avg_ttl")) ? MERGE_MAX : MERGE_SUM;
-        struct number merged = merge_numbers(how, number_parse(x), number_parse(y));
-        put_number(merged, out);
-        previous = merged.value;
-        if (is_first) first = previous;
-    }
-}
-
-/* A field's item holds the values of the later lanes, each as a blob. A name may repeat within one
- * lane, as `module` does, so the first lane's fields always get items of their own. */
-static void collect_field(struct items *all, const struct field *f, bool is_first,
-                          const struct item **section)
-{
-    bool is_heading = f->kind == FIELD_IS_HEADING;
-    if (!*section && !is_heading) return;
-    struct item *item = is_first ? NULL : items_find(all, f->name);
-    if (!item) {
-        item = items_add(all, f->name);
-        item->section = is_heading ? NULL : *section;
-        item->first = *f;
-    } else if (!is_heading) {
-        buf_blob(&item->text, f->text);
-    }
-    if (is_heading) *section = item;
-}
-
-/* Removes the first field from the INFO text of another process. Returns false at the end. */
-static bool parse_field(struct bytes *text, struct field *out)
-{
-    while (text->size) {
-        struct bytes value = take_until(text, "\r\n"), name = take_until(&value, ":");
-        if (bytes_starts_with(name, "# "))
-            *out = (struct field){FIELD_IS_HEADING, bytes_of(name.data + 2, name.size - 2)};
+    struct fields sum = {0};
+    struct field a, b;
+    for (struct reader x = reader_of(item->value.text), y = reader_of(f->text);
+         fields_next(&x, &a) && fields_next(&y, &b);) {
+        merge_number(bytes_equal(a.name, BYTES("avg_ttl")) ? MERGE_MAX : MERGE_SUM, &a, &b);
+        if (bytes_equal(a.name, BYTES("usec_per_call")))
+            fields_hundredths(&sum, "usec_per_call",
+                              (double)fields_integer(&sum, "usec") /
+                                  (double)u64_max(fields_integer(&sum, "calls"), 1),
+                              "");
         else
-            *out = (struct field){FIELD_IS_TEXT, name, .text = value};
-        if (name.size) return true;
+            fields_add(&sum, &a);
     }
-    return false;
-}
-
-void lane_parse_info(struct bytes text, struct fields *out)
-{
-    for (struct field f; parse_field(&text, &f);) fields_add(out, &f);
+    buf_deinit(&item->text);
+    item->text = sum.encoded;
+    item->value.text = buf_bytes(&item->text);
 }
 
 /* Without maxmemory, used_memory is the memory of a process instead of the cluster's data. */
@@ -209,61 +130,51 @@ static bool is_process_memory(const struct items *all, struct bytes name)
     if (!bytes_equal(name, BYTES("used_memory")) && !bytes_equal(name, BYTES("used_memory_human")))
         return false;
     const struct item *limit = items_find(all, BYTES("maxmemory"));
-    return limit && number_of(&limit->first).value < 1;
+    return limit && !limit->value.number;
 }
 
-static void put_merged(enum merge how, const struct item *field, struct buf *out)
+static void merge_field(const struct items *all, struct item *item, const struct field *f)
 {
-    struct reader later = reader_of(buf_bytes(&field->text));
-    if (how != MERGE_PAIRS) {
-        struct number n = number_of(&field->first);
-        while (reader_remaining(&later))
-            n = merge_numbers(how, n, number_parse(reader_blob(&later)));
-        return put_number(n, out);
-    }
-    SCOPED_BUF pairs = buf_copy(field->first.text);
-    while (reader_remaining(&later)) {
-        struct buf next = {0};
-        merge_pairs(buf_bytes(&pairs), reader_blob(&later), &next);
-        buf_deinit(&pairs);
-        pairs = next;
-    }
-    buf_append_bytes(out, buf_bytes(&pairs));
+    if (f->kind == FIELD_IS_HEADING || f->kind == FIELD_IS_TEXT) return;
+    enum merge how = is_process_memory(all, f->name) ? MERGE_SUM : rule_for(f->name);
+    if (how == MERGE_FIRST) return;
+    f->kind == FIELD_IS_RECORD ? merge_record(item, f) : merge_number(how, &item->value, f);
 }
 
-static void add_merged(const struct items *all, const struct item *field, struct fields *out)
+/* A name may repeat within one lane, as `module` does, so the first lane's fields always get items
+ * of their own. */
+static void collect_fields(struct items *all, struct bytes encoded)
 {
-    SCOPED_BUF text = {0};
-    enum merge how = MERGE_FIRST;
-    if (field->text.size) /* the search for a rule is slow */
-        how = is_process_memory(all, field->name) ? MERGE_SUM : rule_for(field->name);
-    if (how == MERGE_FIRST) return fields_add(out, &field->first);
-    put_merged(how, field, &text);
-    fields_add(out, &(struct field){FIELD_IS_TEXT, field->name, .text = buf_bytes(&text)});
+    const struct item *section = NULL;
+    bool is_first = !all->count;
+    struct field f;
+    for (struct reader r = reader_of(encoded); fields_next(&r, &f);) {
+        struct item *item = is_first ? NULL : items_find(all, f.name);
+        if (item) {
+            merge_field(all, item, &f);
+        } else {
+            item = items_add(all, f.name);
+            item->section = f.kind == FIELD_IS_HEADING ? NULL : section;
+            item->value = f;
+        }
+        if (f.kind == FIELD_IS_HEADING) section = item;
+    }
 }
 
 void lane_merge_info(struct bytes parts, struct buf *out)
 {
     SCOPED_FIELDS merged = {0};
     struct items all = {0};
-    const struct item *section = NULL;
-    struct field f;
-    struct reader r = reader_of(parts);
-    (void)reader_u8(&r);
-    for (struct reader own = reader_of(reader_blob(&r)); fields_next(&own, &f);)
-        collect_field(&all, &f, true, &section);
-    while (reader_remaining(&r) && !r.bad) {
+    for (struct reader r = reader_of(parts); reader_remaining(&r) && !r.bad;) {
         (void)reader_u8(&r);
-        section = NULL;
-        for (struct bytes text = reader_blob(&r); parse_field(&text, &f);)
-            collect_field(&all, &f, false, &section);
+        collect_fields(&all, reader_blob(&r));
     }
     for (size_t i = 0; i < all.count; i++) {
         const struct item *heading = all.item[i];
         if (heading->section) continue;
-        fields_add(&merged, &heading->first);
+        fields_add(&merged, &heading->value);
         for (size_t k = i; k < all.count; k++)
-            if (all.item[k]->section == heading) add_merged(&all, all.item[k], &merged);
+            if (all.item[k]->section == heading) fields_add(&merged, &all.item[k]->value);
     }
     fields_put_text(&merged, out);
     items_deinit(&all);

@@ -16,11 +16,7 @@ static bool report_run(struct local_context *l, uint16_t from, struct client_res
         metrics_put(l->n, &text);
     else if (db.data[0] < node_databases(l->n))
         info_collect(l->n, db.data[0], db.size > 1 && db.data[1], l->a, &fields);
-    /* The fields of the client's own lane stay in this process, and keep their types. */
-    if (l->c)
-        buf_append_bytes(&text, buf_bytes(&fields.encoded));
-    else
-        fields_put_text(&fields, &text);
+    buf_append_bytes(&text, buf_bytes(&fields.encoded));
     buf_u8(&result->text, l->n->config.lanes.self.index);
     buf_blob(&result->text, buf_bytes(&text));
     return true;
