@@ -152,3 +152,16 @@ size_t bytes_put_double(char text[BYTES_DOUBLE_MAX], double v)
     text[size] = 0;
     return (size_t)size;
 }
+
+struct bytes bytes_cut(struct bytes *rest, const char *stops)
+{
+    size_t size = rest->size;
+    for (const char *stop = stops; *stop && size; stop++) {
+        const uint8_t *found = memchr(rest->data, *stop, size);
+        if (found) size = (size_t)(found - rest->data);
+    }
+    struct bytes taken = bytes_of(rest->data, size);
+    if (size < rest->size) size++;
+    if (size) *rest = bytes_of(rest->data + size, rest->size - size);
+    return taken;
+}

@@ -110,6 +110,9 @@ static inline uint64_t be64_get(const uint8_t *p)
     return be64toh(v);
 }
 
+/* Removes and returns the start of *rest, up to the first of `stops`, which is removed too. */
+struct bytes bytes_cut(struct bytes *rest, const char *stops);
+
 static inline uint64_t u64_min(uint64_t a, uint64_t b)
 {
     return a < b ? a : b;

@@ -595,3 +595,16 @@ const struct client_reply *client_call_cluster(struct client *c, const char *sub
 {
     return client_call(c, "CLIENT CAPA cluster") ? client_call(c, "CLUSTER %s", subcommand) : NULL;
 }
+
+const struct client_reply *client_item(const struct client_reply *array, size_t index)
+{
+    static const struct client_reply nil = {CLIENT_NIL};
+    return index < array->count ? &array->items[index] : &nil;
+}
+
+const struct client_reply *client_field(const struct client_reply *pairs, const char *name)
+{
+    size_t i = 0;
+    while (i < pairs->count && !bytes_equal(pairs->items[i].text, bytes_str(name))) i += 2;
+    return client_item(pairs, i + 1);
+}

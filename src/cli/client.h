@@ -116,6 +116,10 @@ static inline bool client_reply_is(const struct client_reply *r, enum client_typ
 {
     return r && r->type == type && bytes_equal(r->text, bytes_str(text));
 }
+/* Return an item of an array, and the value of a name in an array of names and values. If there is
+ * none, they return a nil reply, whose other members are 0. */
+const struct client_reply *client_item(const struct client_reply *array, size_t index);
+const struct client_reply *client_field(const struct client_reply *pairs, const char *name);
 /* Classifies an error reply by its first word. Returns ERROR_NONE if `r` is NULL or no error. */
 enum error_code client_reply_code(const struct client_reply *r);
 /* Returns true if `r` is an error reply that begins with `prefix`, for errors that have no code of

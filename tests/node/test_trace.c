@@ -127,6 +127,29 @@ TEST(trace_follows_a_transaction_through_its_groups)
     cluster_deinit(&c);
 }
 
+TEST(only_trace_fields_returns_the_fields_of_each_line)
+{
+    static const char *const commands[][2] = {
+        {"SET a 1", "$4\r\nstep\r\n$7\r\non-disk\r\n$5\r\nat_us\r\n"},
+        {"GET a", "$4\r\nstep\r\n$7\r\nconfirm\r\n"},
+        {"MSET a 1 b 2", "$4\r\nstep\r\n$5\r\nentry\r\n$9\r\nchosen_us\r\n"},
+        {"EVAL \"redis.call('set', 'a', 1) redis.call('set', 'b', 1)\" 1 a",
+         "$5\r\nlabel\r\n$8\r\nprepared\r\n"}};
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    for (uint32_t i = 0; i < 3 * 4; i++) {
+        struct client *k = client_open(&c, i / 4);
+        struct path lines = trace(k, commands[i % 4][0]);
+        client_sendf(k, "TRACE FIELDS %s", commands[i % 4][0]);
+        struct path fields = read_path(k);
+        assert_true(contains(&lines, "total at node"));
+        assert_false(contains(&lines, "\t") || contains(&fields, "\t"));
+        assert_true(contains(&fields, commands[i % 4][1]));
+        buf_deinit(&lines.reply), buf_deinit(&fields.reply);
+    }
+    cluster_deinit(&c);
+}
+
 TEST(trace_reports_the_result_of_each_step)
 {
     struct cluster c;

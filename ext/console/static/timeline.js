@@ -1,4 +1,4 @@
-// Draws the reply of TRACE as a timeline. src/cli/admin/trace_diagram.c reads the same text.
+// Draws the reply of TRACE FIELDS (docs/reference/trace.md) as a timeline.
 // A step is {name, kind, where, from, to, detail, chosen}, with times in microseconds. A step
 // without `to` is an instant.
 import { h } from "./dom.js";
@@ -8,22 +8,22 @@ const STEPS_MAX = 200;
 const PHASE_KINDS = { PREPARE: "accept", DECIDE: "decide", COMMIT: "decide", FINISH: "finish", ANSWER: "reply" };
 
 function leaderSteps(events, leader) {
-  const find = (pattern) => events.find(({ text }) => pattern.test(text));
-  const proposal = find(/^leader: proposes/), where = `node ${leader}`;
-  return events.flatMap(({ at, text }) => {
-    const follower = text.match(/^Accept sent to node (\d+)/)?.[1];
-    if (follower) {
-      const to = find(new RegExp(`^Accepted by node ${follower}\\b`))?.at;
-      return { name: "Accept", kind: "accept", where: `node ${follower}`, from: at, to,
+  const find = (kind, node) => events.find((event) => event.step === kind && event.node === node)?.at;
+  const proposed = find("propose", leader);
+  return events.flatMap(({ step, node, at }) => {
+    const where = `node ${node}`;
+    if (step === "accept") {
+      const to = find("on-disk", node);
+      return { name: "Accept", kind: "accept", where, from: at, to,
         detail: to === undefined ? "sent; the reply did not wait for this replica" : "accepted and on disk" };
     }
-    if (text.startsWith("leader: node"))
-      return { name: "Evaluate", kind: "local", where, from: at, to: proposal?.at, detail: "the leader runs the command" };
-    if (text.startsWith("leader: nothing written"))
+    if (step === "evaluate")
+      return { name: "Evaluate", kind: "local", where, from: at, to: proposed, detail: "the leader runs the command" };
+    if (step === "confirm")
       return { name: "Confirm", kind: "decide", where, from: at, detail: "a lease or quorum confirms the leader" };
-    if (text.startsWith("on disk at node"))
-      return { name: "Write WAL", kind: "finish", where, from: proposal?.at ?? at, to: at, detail: "on the leader's disk" };
-    if (text.startsWith("chosen"))
+    if (step === "on-disk" && node === leader)
+      return { name: "Write WAL", kind: "finish", where, from: proposed ?? at, to: at, detail: "on the leader's disk" };
+    if (step === "chosen")
       return { name: "Chosen", kind: "decide", where, from: at, detail: "on disk at a majority, and applied" };
     return [];
   });
@@ -31,14 +31,13 @@ function leaderSteps(events, leader) {
 
 // The leader's times count from its own start. The time that they do not account for is taken as
 // network latency, half in each direction.
-function parseSingleGroup(lines, replied) {
-  const [, slot, group] = lines[0].match(/^hash: slot (\d+), group (\d+)/) ?? [];
-  const [, entry, leader] = lines[1]?.match(/^route: asked node (\d+), leader node (\d+)/) ?? [];
-  if (!slot || !entry) return null;
-  const events = lines.map((line) => line.match(/^\s*\+([\d.]+) us\s+(.*)/)).filter(Boolean);
-  const last = Math.max(0, ...events.map((match) => Number(match[1])));
+function singleGroup(lines, replied) {
+  const { slot, group, node: entry, leader } = lines.find(({ step }) => step === "route") ?? {};
+  const events = lines.filter(({ at_us }) => at_us);
+  if (!slot || !events.length) return null;
+  const last = Math.max(...events.map(({ at_us }) => Number(at_us)));
   const oneWay = entry === leader ? 0 : Math.max(0, replied - last) / 2;
-  const steps = leaderSteps(events.map(([, at, text]) => ({ at: Number(at) + oneWay, text })), leader);
+  const steps = leaderSteps(events.map((event) => ({ ...event, at: Number(event.at_us) + oneWay })), leader);
   if (entry !== leader)
     steps.unshift({ name: "Forward", kind: "local", where: `node ${entry}`, from: 0, to: oneWay, detail: "to the leader (estimated)" });
   steps.sort((a, b) => a.from - b.from);
@@ -46,18 +45,18 @@ function parseSingleGroup(lines, replied) {
   return { summary: `One group: slot ${slot} is in group ${group}, which node ${leader} leads.`, steps };
 }
 
-function parseTransaction(lines) {
-  const [, groups, coordinator] = lines[0].match(/^transaction over (\d+) groups?, coordinated by node (\d+)/) ?? [];
+function transaction(lines) {
+  const { groups, node: coordinator } = lines.find(({ step }) => step === "transaction") ?? {};
   if (!groups) return null;
   const steps = [];
-  for (const line of lines) {
-    const [, from, to, phase, where, detail] = line.match(/^\s*([\d.]+)\s+([\d.]+|-)\s+([A-Z]+)\s+(.*?): (.*)/) ?? [];
-    const chosen = line.match(/^\s*entry \d+:.*chosen \+([\d.]+)/)?.[1], step = steps.at(-1);
+  for (const { phase, group, node, result, sent_us, replied_us, chosen_us } of lines) {
+    const step = steps.at(-1);
     if (phase)
       steps.push({ name: phase === "ANSWER" ? "Reply" : capitalize(phase.toLowerCase()), kind: PHASE_KINDS[phase] ?? "local",
-        where, detail, from: Number(from), to: to === "-" ? undefined : Number(to) });
-    else if (chosen && step?.to !== undefined)
-      step.chosen = Math.min(step.to, (step.from + step.to + Number(chosen)) / 2);
+        where: `${group ? `group ${group} at ` : ""}node ${node}`, detail: result, from: Number(sent_us),
+        to: replied_us && Number(replied_us) });
+    else if (chosen_us && step?.to !== undefined)
+      step.chosen = Math.min(step.to, (step.from + step.to + Number(chosen_us)) / 2);
   }
   const protocol = steps.some((step) => step.name === "Prepare") ? "Two-phase commit" : "A transaction";
   return { summary: `${protocol} over ${plural(Number(groups), "group")}, coordinated by node ${coordinator}.`, steps };
@@ -76,10 +75,10 @@ function stepRow(step, percent, replied) {
       !instant && h("small", null, `from ${micros(step.from)}`)));
 }
 
-// Returns the timeline for the text lines of a trace, or null if their format is unknown.
+// Returns the timeline for the lines of a trace, which are objects, or null if they have no steps.
 export function timeline(lines) {
-  const replied = Number(lines.join("\n").match(/^total at node \d+: ([\d.]+)/m)?.[1] ?? 0);
-  const trace = lines.length && (parseTransaction(lines) ?? parseSingleGroup(lines, replied));
+  const replied = Number(lines.find(({ step }) => step === "total")?.replied_us ?? 0);
+  const trace = transaction(lines) ?? singleGroup(lines, replied);
   if (!trace) return null;
   const steps = trace.steps.slice(0, STEPS_MAX), hidden = trace.steps.length - steps.length;
   const end = Math.max(replied, 1, ...steps.map((step) => step.to ?? step.from));

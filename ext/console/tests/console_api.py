@@ -130,8 +130,8 @@ def commands_keep_their_bytes_and_types_within_bounds(env):
     expect(b.run(["SET", binary, binary], ["GET", binary], ["ECHO", "\0é"], ["ECHO", ""], db=1)[1:] == [binary, "\0é", ""])
     expect(b.run(["GET", binary], ["INCRBY", "n", str(2**60)], ["HSET", "h", "f", "v"], ["HGETALL", "h"], ["ZINCRBY", "z", "1.5", "m"])
            == [None, {"integer": str(2**60)}, 1, {"map": [["f", "v"]]}, {"double": "1.5"}])
-    traced = b.run(["MULTI"], ["INCR", "a"], ["INCR", "b"], ["TRACE", "EXEC"])[-1]
-    expect(traced[-1] == [1, 1] and "PREPARE" in str(traced), traced)
+    traced = b.run(["MULTI"], ["INCR", "a"], ["INCR", "b"], ["TRACE", "FIELDS", "EXEC"])[-1]
+    expect(traced[-1] == [1, 1] and any(["phase", "PREPARE"] in line["map"] for line in traced[:-1]), traced)
     for command in (["subscribe", "c"], ["MONITOR"], ["CLIENT", "REPLY", "OFF"], ["AUTH", "x"], [], [1], [{"base64": "*"}]):
         expect(b.status_of(command) == 400, command)
     expect("nested too deeply" in b.run(["EVAL", "local t = {} for i = 1, 200 do t = {t} end return t", "0"])[0]["error"])

@@ -121,7 +121,7 @@ static bool read_time(struct feed_link *f, uint64_t *ms)
 {
     LINK_SEND(&f->link->from, BYTES("FEED"), BYTES("INFO"), bytes_str(f->link->feed));
     const struct client_reply *r = link_reply(f->link, &f->link->from, "read the time");
-    if (r) *ms = (uint64_t)link_field(r, "now")->integer;
+    if (r) *ms = (uint64_t)client_field(r, "now")->integer;
     return r != NULL;
 }
 
@@ -172,9 +172,9 @@ static bool scan(struct feed_link *f, struct link_side *s, uint64_t *cursor)
               BYTES("COUNT"), bytes_str(count));
     const struct client_reply *r = link_reply(f->link, s, "list the keys");
     if (!r) return false;
-    if (!link_number_parse(link_item(r, 0)->text, cursor))
+    if (!link_number_parse(client_item(r, 0)->text, cursor))
         return link_reject(f->link, s, r, "list the keys");
-    const struct client_reply *keys = link_item(r, 1);
+    const struct client_reply *keys = client_item(r, 1);
     buf_clear(&f->page);
     for (size_t i = 0; i < keys->count; i++)
         if (!link_key_is_checkpoint(keys->items[i].text)) buf_blob(&f->page, keys->items[i].text);
@@ -391,7 +391,7 @@ static bool report_overflow(struct link *l)
         "the feed has overflowed; drop it at the source, and create it again";
     const struct client_reply *r = link_load(l);
     if (!r) return false;
-    bool is_stored = client_reply_is(link_field(r, "error"), CLIENT_BULK, error);
+    bool is_stored = client_reply_is(client_field(r, "error"), CLIENT_BULK, error);
     return (is_stored || link_store_error(l, error)) && link_fail(l, LINK_WAIT, "%s", error);
 }
 
@@ -403,13 +403,13 @@ static bool read_options(struct feed_link *f)
     if (!link_receive_role(l)) return false;
     const struct client_reply *r = link_reply(l, &l->from, "read the feed's options");
     if (!r) return false;
-    struct bytes pattern = link_field(r, "match")->text, state = link_field(r, "state")->text;
-    int64_t db = link_field(r, "db")->integer;
+    struct bytes pattern = client_field(r, "match")->text, state = client_field(r, "state")->text;
+    int64_t db = client_field(r, "db")->integer;
     bool has_overflowed = bytes_equal(state, BYTES("overflowed"));
     if (!has_overflowed && !bytes_equal(state, BYTES("active")))
         return link_fail(l, LINK_WAIT, "the feed's state is '%.*s'", (int)state.size,
                          (const char *)state.data);
-    if (link_field(r, "commands")->integer || link_field(r, "streamends")->integer)
+    if (client_field(r, "commands")->integer || client_field(r, "streamends")->integer)
         return link_fail(
             l, LINK_STOP,
             "a link needs the values of keys, but the feed has COMMANDS or STREAMENDS; create one "
@@ -428,7 +428,7 @@ static bool read_options(struct feed_link *f)
     buf_append_bytes(&name, bytes_str(l->feed));
     buf_clear(&l->name);
     link_put_checkpoint_key(&l->name, buf_bytes(&name));
-    f->created_ms = (uint64_t)link_field(r, "created")->integer;
+    f->created_ms = (uint64_t)client_field(r, "created")->integer;
     return !has_overflowed || report_overflow(l);
 }
 
@@ -453,8 +453,8 @@ static bool read_view(struct feed_link *f, struct link_feed_view *v)
                                  .witnessed = f->witnessed};
     if (v->readable && r->type == CLIENT_ERROR) return link_reject(l, &l->from, r, "read the feed");
     if (!(r = link_reply(l, &l->from, "read the feed"))) return false;
-    return (link_id_parse(link_field(r, "last-generated-id")->text, &v->last) &&
-            link_id_parse(link_field(r, "max-deleted-entry-id")->text, &v->trimmed)) ||
+    return (link_id_parse(client_field(r, "last-generated-id")->text, &v->last) &&
+            link_id_parse(client_field(r, "max-deleted-entry-id")->text, &v->trimmed)) ||
            link_reject(l, &l->from, r, "read the feed");
 }
 
@@ -506,7 +506,7 @@ static bool load_checkpoint(struct feed_link *f)
     if (!r) return false;
     if (!l->trim_after_ms) l->registration.trim_due = (struct stream_id){0};
     buf_clear(&f->upstream);
-    buf_append_bytes(&f->upstream, link_field(r, "upstream")->text);
+    buf_append_bytes(&f->upstream, client_field(r, "upstream")->text);
     if (!l->checkpoint.version) buf_clear(&l->upstream); /* until the new link has been checked */
     return true;
 }
@@ -563,7 +563,7 @@ static bool read_events(struct feed_link *f, bool *more, bool *gap)
     if (!r) return false;
     if (client_reply_code(r) == ERROR_FEEDGAP) return *gap = true;
     if (r->type == CLIENT_ERROR) return link_reject(l, &l->from, r, "read the feed");
-    const struct client_reply *entries = link_item(link_item(r, 0), 1);
+    const struct client_reply *entries = client_item(client_item(r, 0), 1);
     for (size_t i = 0; i < entries->count && !f->window.full; i++) {
         bool has_cut = f->window.marker_ms > l->checkpoint.complete_ms;
         if (!link_window_add(&f->window, &entries->items[i],

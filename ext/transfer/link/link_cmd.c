@@ -198,9 +198,10 @@ static bool print_site(const struct client_reply *site, uint64_t lag_max_ms, jso
 {
     char line[3 * SOURCE_ERROR_MAX], silent[32], lag[32];
     int64_t n[SITE_COLUMNS];
-    for (int i = 0; i < SITE_COLUMNS; i++) n[i] = link_item(site, (size_t)i)->integer;
-    struct bytes name = link_item(site, SITE_NAME)->text, error = link_item(site, SITE_ERROR)->text,
-                 state = link_item(site, SITE_STATE)->text;
+    for (int i = 0; i < SITE_COLUMNS; i++) n[i] = client_item(site, (size_t)i)->integer;
+    struct bytes name = client_item(site, SITE_NAME)->text,
+                 error = client_item(site, SITE_ERROR)->text,
+                 state = client_item(site, SITE_STATE)->text;
     bool lags = site_is_late(n[SITE_LAG_MS], n[SITE_DELAY_MS], (int64_t)lag_max_ms);
     if (lags && bytes_equal(state, BYTES("following"))) state = BYTES("lagging");
     if (json) {

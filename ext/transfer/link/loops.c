@@ -65,7 +65,7 @@ static bool check_hop(struct loop_check *c, struct hop h, struct bytes checkpoin
     const struct client_reply *r = link_receive(l, &l->to, "look for a loop");
     if (!r || retry_client_is_transient(r))
         return r && link_reject(l, &l->to, r, "look for a loop");
-    return (uint64_t)link_field(r, "created")->integer != h.created_ms ||
+    return (uint64_t)client_field(r, "created")->integer != h.created_ms ||
            link_fail(l, LINK_STOP,
                      "the source gets keys that match %.*s from the destination, so this link "
                      "would undo writes; check --from and --to, or stop the other link and delete "
@@ -80,8 +80,8 @@ static bool check_checkpoint(void *ctx, struct bytes name, const struct client_r
 {
     struct loop_check *c = ctx;
     struct link *l = c->link;
-    struct bytes match = link_field(fields, "match")->text;
-    SCOPED_BUF list = buf_copy(link_field(fields, "upstream")->text);
+    struct bytes match = client_field(fields, "match")->text;
+    SCOPED_BUF list = buf_copy(client_field(fields, "upstream")->text);
     size_t prefix = link_pattern_prefix(match).size, end = name.size - strlen(SITE_SUFFIX);
     bool has_written = link_field_number(fields, "batches") > 1;
     if (prefix > end || !(has_written || l->checkpoint.batches <= 1)) return true;
@@ -115,12 +115,13 @@ bool link_check_loops(struct link *l, struct bytes pattern, uint64_t created_ms)
 
 void link_note_upstream(struct link *l, struct bytes pattern, const struct client_reply *entry)
 {
-    const struct client_reply *f = link_item(entry, 1);
+    const struct client_reply *f = client_item(entry, 1);
     struct hop h;
-    if (!link_key_is_checkpoint(link_field(f, "key")->text)) return;
-    l->upstream_has_changed |= link_field(f, "?upstream")->type != CLIENT_NIL ||
-                               client_reply_is(link_field(f, "type"), CLIENT_BULK, "none");
-    for (struct reader r = reader_of(link_field(f, "+upstream")->text); next_hop(&r, pattern, &h);)
+    if (!link_key_is_checkpoint(client_field(f, "key")->text)) return;
+    l->upstream_has_changed |= client_field(f, "?upstream")->type != CLIENT_NIL ||
+                               client_reply_is(client_field(f, "type"), CLIENT_BULK, "none");
+    for (struct reader r = reader_of(client_field(f, "+upstream")->text);
+         next_hop(&r, pattern, &h);)
         l->upstream_has_changed |= !has_hop(&l->upstream, h);
 }
 

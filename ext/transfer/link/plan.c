@@ -68,28 +68,15 @@ bool link_id_parse(struct bytes text, struct stream_id *id)
            link_number_parse(bytes_of(dash + 1, text.size - size - 1), &id->seq);
 }
 
-const struct client_reply *link_item(const struct client_reply *array, size_t index)
-{
-    static const struct client_reply nil = {CLIENT_NIL};
-    return index < array->count ? &array->items[index] : &nil;
-}
-
-const struct client_reply *link_field(const struct client_reply *pairs, const char *name)
-{
-    size_t i = 0;
-    while (i < pairs->count && !bytes_equal(pairs->items[i].text, bytes_str(name))) i += 2;
-    return link_item(pairs, i + 1);
-}
-
 uint64_t link_field_number(const struct client_reply *pairs, const char *name)
 {
     uint64_t n;
-    return link_number_parse(link_field(pairs, name)->text, &n) ? n : 0;
+    return link_number_parse(client_field(pairs, name)->text, &n) ? n : 0;
 }
 
 static bool field_is(const struct client_reply *pairs, const char *name, const char *value)
 {
-    return bytes_equal(link_field(pairs, name)->text, bytes_str(value));
+    return bytes_equal(client_field(pairs, name)->text, bytes_str(value));
 }
 
 /* ---- checkpoints ---- */
@@ -131,14 +118,14 @@ bool link_checkpoint_parse(const struct client_reply *hash, struct link_checkpoi
     c->version = link_field_number(hash, "version");
     c->batches = link_field_number(hash, "batches");
     for (size_t i = 0; i < COUNT_OF(stored); i++) {
-        struct bytes text = link_field(hash, stored[i].name)->text;
+        struct bytes text = client_field(hash, stored[i].name)->text;
         void *to = (char *)c + stored[i].offset;
         if (text.size && !(stored[i].is_id ? link_id_parse(text, to) : link_number_parse(text, to)))
             return false;
     }
     while (c->state < LINK_STATES && !field_is(hash, "state", link_state_name(c->state)))
         c->state++;
-    c->is_pruned = c->batches && link_field(hash, "state")->type == CLIENT_NIL;
+    c->is_pruned = c->batches && client_field(hash, "state")->type == CLIENT_NIL;
     if (c->is_pruned) c->state = LINK_CONVERGING;
     return c->state < LINK_STATES && c->version;
 }
@@ -229,15 +216,15 @@ enum link_verdict link_stream_check(const struct link_mark *c, const struct link
 
 uint64_t link_entry_digest(const struct client_reply *entry)
 {
-    const struct client_reply *fields = link_item(entry, 1);
-    uint64_t digest = hash64(link_item(entry, 0)->text, 0);
+    const struct client_reply *fields = client_item(entry, 1);
+    uint64_t digest = hash64(client_item(entry, 0)->text, 0);
     for (size_t i = 0; i < fields->count; i++) digest = hash64(fields->items[i].text, digest);
     return (uint32_t)digest | 1;
 }
 
 bool link_entry_id(const struct client_reply *entry, struct stream_id *id)
 {
-    return link_item(entry, 1)->count && link_id_parse(entry->items[0].text, id);
+    return client_item(entry, 1)->count && link_id_parse(entry->items[0].text, id);
 }
 
 void link_batch_entry(struct link_batch *b, struct bytes key, const struct client_reply *entry,
@@ -329,16 +316,16 @@ void link_shift_payload(struct buf *payload, int64_t skew_ms)
 
 static bool has_number(const struct client_reply *pairs, const char *name)
 {
-    return link_number_parse(link_field(pairs, name)->text, &(uint64_t){0});
+    return link_number_parse(client_field(pairs, name)->text, &(uint64_t){0});
 }
 
 enum link_entry_kind link_entry_classify(const struct client_reply *entry, struct stream_id *id,
                                          uint64_t *time_ms)
 {
-    const struct client_reply *f = link_item(entry, 1);
-    if (!link_entry_id(entry, id) || !link_number_parse(link_field(f, "time")->text, time_ms))
+    const struct client_reply *f = client_item(entry, 1);
+    if (!link_entry_id(entry, id) || !link_number_parse(client_field(f, "time")->text, time_ms))
         return LINK_ENTRY_UNKNOWN;
-    if (link_field(f, "key")->type != CLIENT_NIL) return LINK_ENTRY_KEY;
+    if (client_field(f, "key")->type != CLIENT_NIL) return LINK_ENTRY_KEY;
     if (field_is(f, "op", "marker")) return LINK_ENTRY_MARKER;
     bool is_flush = field_is(f, "op", "flushall") || field_is(f, "op", "flushdb");
     return is_flush && has_number(f, "first-slot") ? LINK_ENTRY_FLUSH : LINK_ENTRY_UNKNOWN;
@@ -417,8 +404,8 @@ void link_window_reset(struct link_window *w, const struct link_checkpoint *c, u
 /* Appends the event's data and returns its kind. */
 static uint8_t put_data(struct buf *out, const struct client_reply *f)
 {
-    const struct client_reply *value = link_field(f, "value");
-    if (link_field(f, "key")->type == CLIENT_NIL) return EVENT_FLUSH;
+    const struct client_reply *value = client_field(f, "value");
+    if (client_field(f, "key")->type == CLIENT_NIL) return EVENT_FLUSH;
     if (!link_event_has_only(f, (const char *[]){"value", "fields", NULL}, "+@-"))
         return EVENT_FETCH;
     if (field_is(f, "type", "none")) return EVENT_DELETE;
@@ -460,7 +447,7 @@ static bool has_stale_expiry(const struct link_window *w, const struct client_re
 static void add_event(struct link_window *w, const struct client_reply *f, uint64_t time_ms,
                       size_t bytes_max)
 {
-    struct bytes key = link_field(f, "key")->text;
+    struct bytes key = client_field(f, "key")->text;
     struct event e = {w->last, time_ms, link_field_number(f, "expire"), (uint32_t)key.size};
     size_t start = w->events.size;
     buf_append(&w->events, &e, sizeof e);
@@ -478,16 +465,16 @@ static void add_event(struct link_window *w, const struct client_reply *f, uint6
 
 bool link_window_add(struct link_window *w, const struct client_reply *entry, size_t bytes_max)
 {
-    const struct client_reply *f = link_item(entry, 1);
+    const struct client_reply *f = client_item(entry, 1);
     struct stream_id id;
     uint64_t time_ms, db;
     enum link_entry_kind kind = link_entry_classify(entry, &id, &time_ms);
     if (kind == LINK_ENTRY_UNKNOWN) return false;
-    bool other_db = link_number_parse(link_field(f, "db")->text, &db) && db != w->db;
+    bool other_db = link_number_parse(client_field(f, "db")->text, &db) && db != w->db;
     if (kind == LINK_ENTRY_MARKER) {
         if (time_ms > w->marker_ms) w->marker_ms = time_ms;
         if (!field_is(f, "snapshot", "done")) w->ahead_ms = time_ms;
-    } else if (!other_db && !link_key_is_checkpoint(link_field(f, "key")->text) &&
+    } else if (!other_db && !link_key_is_checkpoint(client_field(f, "key")->text) &&
                time_ms >= w->applied_ms) {
         add_event(w, f, time_ms, bytes_max);
     }

@@ -28,10 +28,6 @@ bool link_patterns_overlap(struct bytes a, struct bytes b);
 const char *link_id_text(struct stream_id id, char out[LINK_ID_MAX]);
 bool link_id_parse(struct bytes text, struct stream_id *id);
 bool link_number_parse(struct bytes text, uint64_t *n);
-/* Return an element of an array, and the value of `name` in an array of names and values. If there
- * is none, they return a nil reply. */
-const struct client_reply *link_item(const struct client_reply *array, size_t index);
-const struct client_reply *link_field(const struct client_reply *pairs, const char *name);
 uint64_t link_field_number(const struct client_reply *pairs, const char *name); /* Or 0. */
 
 /* ---- the checkpoint, which is a hash at the destination ---- */

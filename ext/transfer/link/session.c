@@ -97,8 +97,8 @@ bool link_reject(struct link *l, struct link_side *s, const struct client_reply 
 
 bool link_reject_entry(struct link *l, const struct client_reply *entry)
 {
-    struct bytes id = link_item(entry, 0)->text;
-    if (client_reply_is(link_field(link_item(entry, 1), "op"), CLIENT_BULK, "overflow"))
+    struct bytes id = client_item(entry, 0)->text;
+    if (client_reply_is(client_field(client_item(entry, 1), "op"), CLIENT_BULK, "overflow"))
         return link_fail(l, LINK_WAIT, "the feed has overflowed");
     return link_fail(l, LINK_STOP,
                      "the feed's entry %.*s has an unknown form; run the link with a synod that is "
@@ -202,7 +202,7 @@ bool link_receive_role(struct link *l)
     struct link_side *s = &l->from;
     const struct client_reply *r = link_reply(l, s, "read the role");
     /* With Sentinel, nodes of the primary are replicas too, but they know their master's host. */
-    if (!r || !client_reply_is(link_item(r, 1), CLIENT_BULK, "?")) return r != NULL;
+    if (!r || !client_reply_is(client_item(r, 1), CLIENT_BULK, "?")) return r != NULL;
     const char *address = s->address[s->current];
     s->current = (s->current + 1) % s->addresses;
     return link_fail(l, LINK_WAIT,
@@ -213,8 +213,8 @@ bool link_receive_role(struct link *l)
 static uint64_t time_of(const struct client_reply *r)
 {
     uint64_t seconds, micros;
-    bool good = link_number_parse(link_item(r, 0)->text, &seconds) &&
-                link_number_parse(link_item(r, 1)->text, &micros);
+    bool good = link_number_parse(client_item(r, 0)->text, &seconds) &&
+                link_number_parse(client_item(r, 1)->text, &micros);
     return good ? seconds * 1000 + micros / 1000 : 0;
 }
 
@@ -262,8 +262,8 @@ static bool list_checkpoints(struct link *l, struct link_side *s, struct buf *na
         client_appendf(s->client, "SCAN %" PRIu64 " MATCH *" SITE_SUFFIX " COUNT 1000", cursor);
         const struct client_reply *r = link_reply(l, s, "list the checkpoints");
         if (!r) return false;
-        (void)link_number_parse(link_item(r, 0)->text, &cursor);
-        for (size_t i = 0; i < link_item(r, 1)->count; i++)
+        (void)link_number_parse(client_item(r, 0)->text, &cursor);
+        for (size_t i = 0; i < client_item(r, 1)->count; i++)
             buf_blob(names, r->items[1].items[i].text);
     } while (cursor && cursor < scan_slot_cursor(slot + 1));
     return true;
@@ -343,7 +343,7 @@ bool link_check_overlap(struct link *l, struct bytes pattern)
 static void adopt_reader_name(struct link *l, const struct client_reply *checkpoint)
 {
     char host[65] = "";
-    SCOPED_BUF name = buf_copy(link_field(checkpoint, "reader")->text);
+    SCOPED_BUF name = buf_copy(client_field(checkpoint, "reader")->text);
     l->is_named = name.size > 0;
     if (!name.size) buf_append_bytes(&name, bytes_str(l->registration.name));
     (void)gethostname(host, sizeof host - 1);

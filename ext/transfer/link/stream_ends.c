@@ -50,7 +50,7 @@ static const struct client_reply *receive(struct link *l)
 
 static bool has_state(const struct client_reply *info, const char *state)
 {
-    return client_reply_is(link_field(info, "state"), CLIENT_BULK, state);
+    return client_reply_is(client_field(info, "state"), CLIENT_BULK, state);
 }
 
 static bool note_problem(struct feed_info *info, struct bytes problem)
@@ -93,12 +93,12 @@ static bool find_feed(struct link *l, struct feed_info *info)
         !(r = create_feed(l, has_overflowed)))
         return false;
     if (r->type == CLIENT_ERROR) return note_problem(info, r->text);
-    int64_t db = link_field(r, "db")->integer;
+    int64_t db = client_field(r, "db")->integer;
     if (has_state(r, "overflowed")) return note_problem(info, BYTES("it has overflowed"));
-    if (!link_field(r, "streamends")->integer || (db >= 0 && (uint64_t)db != l->db) ||
-        !link_pattern_covers(link_field(r, "match")->text, bytes_str(l->streams)))
+    if (!client_field(r, "streamends")->integer || (db >= 0 && (uint64_t)db != l->db) ||
+        !link_pattern_covers(client_field(r, "match")->text, bytes_str(l->streams)))
         return note_problem(info, BYTES("it lacks STREAMENDS, or does not cover the pattern"));
-    info->created_ms = (uint64_t)link_field(r, "created")->integer;
+    info->created_ms = (uint64_t)client_field(r, "created")->integer;
     return has_state(r, "active") ||
            link_fail(l, LINK_WAIT, "the feed %s is being created or dropped", l->ends_feed);
 }
@@ -153,9 +153,9 @@ static bool read_view(struct link *l, struct stream_id position, struct feed_inf
     v->readable = r->type != CLIENT_ERROR;
     if (!v->readable && client_reply_code(r) != ERROR_FEEDGAP) (void)note_problem(info, r->text);
     if (!(r = receive(l))) return false;
-    *length = (uint64_t)link_field(r, "length")->integer;
-    return (link_id_parse(link_field(r, "last-generated-id")->text, &v->last) &&
-            link_id_parse(link_field(r, "max-deleted-entry-id")->text, &v->trimmed)) ||
+    *length = (uint64_t)client_field(r, "length")->integer;
+    return (link_id_parse(client_field(r, "last-generated-id")->text, &v->last) &&
+            link_id_parse(client_field(r, "max-deleted-entry-id")->text, &v->trimmed)) ||
            note_problem(info, r->text);
 }
 
@@ -184,15 +184,15 @@ static bool open_feed(struct link *l, struct link_ends *e, struct link_checkpoin
 static bool read_entry(struct link *l, struct link_ends *e, const struct client_reply *entry,
                        struct stream_id *position, link_end_fn *each, void *ctx)
 {
-    const struct client_reply *f = link_item(entry, 1);
-    struct bytes key = link_field(f, "key")->text;
-    uint64_t time_ms, db, added, origin = link_origin(link_field(f, "origin"));
+    const struct client_reply *f = client_item(entry, 1);
+    struct bytes key = client_field(f, "key")->text;
+    uint64_t time_ms, db, added, origin = link_origin(client_field(f, "origin"));
     enum link_entry_kind kind = link_entry_classify(entry, position, &time_ms);
     if (kind == LINK_ENTRY_UNKNOWN ||
         (kind == LINK_ENTRY_KEY &&
-         !(origin && link_number_parse(link_field(f, "entries-added")->text, &added))))
+         !(origin && link_number_parse(client_field(f, "entries-added")->text, &added))))
         return link_reject_entry(l, entry);
-    if (link_number_parse(link_field(f, "db")->text, &db) && db != l->db) return true;
+    if (link_number_parse(client_field(f, "db")->text, &db) && db != l->db) return true;
     if (kind == LINK_ENTRY_KEY && !link_key_is_checkpoint(key) &&
         bytes_glob(bytes_str(l->streams), key, false))
         each(ctx, key, origin, added);
@@ -213,13 +213,13 @@ bool link_ends_read(struct link *l, struct link_ends *e, struct link_checkpoint 
     send_read(l, next->position, LINK_ENDS_READ_MAX);
     const struct client_reply *r = receive(l);
     if (!r) return false;
-    bool is_same = (uint64_t)link_field(r, "created")->integer == next->created_ms;
-    uint64_t marker_ms = (uint64_t)link_field(r, "marker-time")->integer;
-    e->now_ms = (uint64_t)link_field(r, "now")->integer;
+    bool is_same = (uint64_t)client_field(r, "created")->integer == next->created_ms;
+    uint64_t marker_ms = (uint64_t)client_field(r, "marker-time")->integer;
+    e->now_ms = (uint64_t)client_field(r, "now")->integer;
     if (!(r = receive(l))) return false;
     if (!is_same || r->type == CLIENT_ERROR)
         return link_fail(l, LINK_WAIT, "the feed %s no longer continues", l->ends_feed);
-    const struct client_reply *entries = link_item(link_item(r, 0), 1);
+    const struct client_reply *entries = client_item(client_item(r, 0), 1);
     for (size_t i = 0; i < entries->count; i++)
         if (!read_entry(l, e, &entries->items[i], &next->position, each, ctx)) return false;
     next->trim_due = next->position;

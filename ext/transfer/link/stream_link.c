@@ -155,8 +155,8 @@ static bool list_streams(struct link *l, struct key_table *listed)
                   BYTES("COUNT"), BYTES("10000"), BYTES("TYPE"), BYTES("stream"));
         const struct client_reply *r = link_reply(l, &l->from, "list the streams");
         if (!r) return false;
-        source_copy_text(cursor, sizeof cursor, link_item(r, 0)->text);
-        for (size_t i = 0; i < link_item(r, 1)->count; i++) {
+        source_copy_text(cursor, sizeof cursor, client_item(r, 0)->text);
+        for (size_t i = 0; i < client_item(r, 1)->count; i++) {
             struct bytes key = r->items[1].items[i].text;
             if (!link_key_is_checkpoint(key)) (void)key_table_add(listed, key);
         }
@@ -253,7 +253,7 @@ static bool find_news(struct stream_link *s, uint64_t block_ms)
     if (is_other_type(r)) sleep_ms((long)block_ms); /* XREAD does not wait then. */
     for (uint32_t i = 0; reads_all && i < s->keys.count; i++) stream_at(s, i)->has_news = true;
     for (size_t i = 0; i < r->count; i++) {
-        uint32_t number = key_table_find(&s->keys, link_item(&r->items[i], 0)->text);
+        uint32_t number = key_table_find(&s->keys, client_item(&r->items[i], 0)->text);
         if (number != KEY_TABLE_ABSENT) stream_at(s, number)->has_news = true;
     }
     return true;
@@ -299,13 +299,13 @@ static bool await_news(struct stream_link *s, bool has_backlog)
 static bool parse_info(struct link *l, struct link_side *s, const struct client_reply *r,
                        struct link_stream_view *v)
 {
-    *v = (struct link_stream_view){.added = (uint64_t)link_field(r, "entries-added")->integer,
-                                   .length = (uint64_t)link_field(r, "length")->integer,
-                                   .after = (uint64_t)link_field(r, "entries-after")->integer,
-                                   .origin = link_origin(link_field(r, "origin"))};
+    *v = (struct link_stream_view){.added = (uint64_t)client_field(r, "entries-added")->integer,
+                                   .length = (uint64_t)client_field(r, "length")->integer,
+                                   .after = (uint64_t)client_field(r, "entries-after")->integer,
+                                   .origin = link_origin(client_field(r, "origin"))};
     return client_reply_failed(r, "ERR no such key") || is_other_type(r) ||
-           (link_id_parse(link_field(r, "last-generated-id")->text, &v->last) &&
-            link_id_parse(link_field(r, "max-deleted-entry-id")->text, &v->deleted)) ||
+           (link_id_parse(client_field(r, "last-generated-id")->text, &v->last) &&
+            link_id_parse(client_field(r, "max-deleted-entry-id")->text, &v->deleted)) ||
            link_reject(l, s, r, "read the stream");
 }
 
@@ -337,7 +337,7 @@ static const struct client_reply *read_source(struct link *l, struct step *step)
     if (r->count != 2 || (entries->type != CLIENT_ARRAY && !is_other_type(entries)))
         return link_reject(l, &l->from, entries, "read the stream"), NULL;
     if (!parse_info(l, &l->from, &r->items[0], &step->view)) return NULL;
-    if (bytes_equal(link_item(link_item(entries, 0), 0)->text, id))
+    if (bytes_equal(client_item(client_item(entries, 0), 0)->text, id))
         step->view.anchor = link_entry_digest(&entries->items[0]);
     step->stream->read_count =
         link_read_count(wanted, entries->count, l->reply_bytes, l->batch_bytes / 2);
@@ -359,7 +359,7 @@ static bool receive_newest(struct link *l, struct link_side *side, struct stream
 {
     const struct client_reply *r = link_receive(l, side, "compare the streams");
     if (!r) return false;
-    *digest = link_entry_id(link_item(r, 0), end) ? link_entry_digest(&r->items[0]) : 0;
+    *digest = link_entry_id(client_item(r, 0), end) ? link_entry_digest(&r->items[0]) : 0;
     return r->type != CLIENT_ERROR || is_other_type(r) ||
            link_reject(l, side, r, "compare the streams");
 }
@@ -480,13 +480,13 @@ static bool begin_with(struct stream_link *s, const struct step *step,
                        const struct client_reply *entry)
 {
     struct link *l = s->link;
-    struct bytes id = link_item(entry, 0)->text;
+    struct bytes id = client_item(entry, 0)->text;
     (void)snprintf(l->subject, sizeof l->subject,
                    "if the entry %.*s of %.60s is too large, XDEL it at the source and run this "
                    "command once with --accept-gap",
                    (int)id.size, (const char *)id.data, step->name);
     s->first_digest = link_entry_digest(entry);
-    return link_item(entry, 1)->count <= LINK_ARGS_MAX && s->first_digest != l->refused_digest;
+    return client_item(entry, 1)->count <= LINK_ARGS_MAX && s->first_digest != l->refused_digest;
 }
 
 /* Puts as many of the new entries into the batch as fit, and advances the stream's mark. */
@@ -499,7 +499,7 @@ static bool add_entries(struct stream_link *s, struct step *step,
     struct stream_id id;
     for (size_t i = step->view.anchor != 0; i < entries->count; i++) {
         const struct client_reply *entry = &entries->items[i];
-        if (!fits(s, link_item(entry, 1))) break;
+        if (!fits(s, client_item(entry, 1))) break;
         if (!link_entry_id(last = entry, &id))
             return link_reject(l, &l->from, entry, "read the stream");
         if (s->batch.items || begin_with(s, step, entry)) {
@@ -682,7 +682,7 @@ static bool read_anchor_sha(struct link *l, struct bytes key, const struct link_
     if (!r) return false;
     if (r->type == CLIENT_ERROR && !is_other_type(r)) log_failed_trim(l, key, r);
     if (!r->count || link_entry_digest(&r->items[0]) != m->digest) return true;
-    const struct client_reply *fields = link_item(&r->items[0], 1);
+    const struct client_reply *fields = client_item(&r->items[0], 1);
     for (size_t i = 0; i < fields->count; i++) {
         buf_clear(&text);
         if (i) buf_append(&text, sha, SHA1_HEX);

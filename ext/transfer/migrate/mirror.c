@@ -91,7 +91,7 @@ bool mirror_read_time(struct mirror *m, uint64_t *ms)
 {
     const struct client_reply *r = read_feed_info(m);
     if (!r || r->type == CLIENT_ERROR) return r && reject(m, r, "read the time");
-    *ms = (uint64_t)link_field(r, "now")->integer;
+    *ms = (uint64_t)client_field(r, "now")->integer;
     return true;
 }
 
@@ -109,7 +109,7 @@ bool mirror_create_feed(struct mirror *m, uint64_t *created_ms)
                              " MATCH * COMMANDS MAXLEN 1000000000 MAXVALUE 1048576")
             ? read_feed_info(m)
             : NULL;
-    if (r) *created_ms = (uint64_t)link_field(r, "created")->integer;
+    if (r) *created_ms = (uint64_t)client_field(r, "created")->integer;
     return r != NULL;
 }
 
@@ -191,7 +191,7 @@ static void add_flush(struct mirror *m, const struct client_reply *fields, uint6
 {
     struct mirror_batch b = {0};
     uint64_t db;
-    bool is_one = link_number_parse(link_field(fields, "db")->text, &db) && db < SIDES_DATABASES;
+    bool is_one = link_number_parse(client_field(fields, "db")->text, &db) && db < SIDES_DATABASES;
     uint64_t dbs = is_one ? 1ull << db : UINT64_MAX >> (64 - m->sides->databases);
     for (db = 0; db < SIDES_DATABASES; db++)
         if (dbs >> db & 1) mirror_batch_add(&b, MIRROR_FLUSH, db, BYTES(""), BYTES(""), BYTES(""));
@@ -202,7 +202,8 @@ static void add_flush(struct mirror *m, const struct client_reply *fields, uint6
 static void add_change(struct mirror_reader *f, const struct client_reply *fields, uint64_t time_ms)
 {
     struct mirror_batch b = {0};
-    struct bytes key = link_field(fields, "key")->text, text = link_field(fields, "commands")->text;
+    struct bytes key = client_field(fields, "key")->text,
+                 text = client_field(fields, "commands")->text;
     uint64_t db = link_field_number(fields, "db");
     if (is_reserved(db, key)) return;
     if (f->open && f->open->db == db && bytes_equal(buf_bytes(&f->open->key), key))
@@ -212,20 +213,20 @@ static void add_change(struct mirror_reader *f, const struct client_reply *field
     enum mirror_step step = !text.size || !is_known                 ? MIRROR_STALE
                             : link_field_number(fields, "replaces") ? MIRROR_REPLACE
                                                                     : MIRROR_EDIT;
-    mirror_batch_add(&b, step, db, key, text, link_field(fields, "length")->text);
+    mirror_batch_add(&b, step, db, key, text, client_field(fields, "length")->text);
     hold(f, (struct held_event){.time_ms = time_ms}, &b);
 }
 
 static bool add_entry(struct mirror *m, const struct client_reply *entry)
 {
     struct mirror_reader *f = m->reader;
-    const struct client_reply *fields = link_item(entry, 1);
+    const struct client_reply *fields = client_item(entry, 1);
     struct stream_id id;
     uint64_t time_ms, token;
     enum link_entry_kind kind = link_entry_classify(entry, &id, &time_ms);
     if (kind == LINK_ENTRY_UNKNOWN)
         return mirror_fail(m, MIRROR_STOP,
-                           client_reply_is(link_field(fields, "op"), CLIENT_BULK, "overflow")
+                           client_reply_is(client_field(fields, "op"), CLIENT_BULK, "overflow")
                                ? "the feed has overflowed; to replace all keys of the mirror, run "
                                  "--mirror with --recopy"
                                : "the feed has an entry of an unknown form; run --mirror with a "
@@ -234,7 +235,7 @@ static bool add_entry(struct mirror *m, const struct client_reply *entry)
     if (kind == LINK_ENTRY_MARKER) {
         if (time_ms > f->marker_ms) f->marker_ms = time_ms;
         f->marker_read_ms = clock_ms();
-    } else if (link_number_parse(link_field(fields, "token")->text, &token)) {
+    } else if (link_number_parse(client_field(fields, "token")->text, &token)) {
         add_token(f, token, time_ms);
     } else if (is_new && kind == LINK_ENTRY_FLUSH) {
         add_flush(m, fields, time_ms);
@@ -253,7 +254,7 @@ static bool read_events(struct mirror *m, bool waits, bool *more)
     send_read(f, f->read_count, waits);
     const struct client_reply *r = receive(m, "read the feed");
     if (!r) return false;
-    const struct client_reply *entries = link_item(link_item(r, 0), 1);
+    const struct client_reply *entries = client_item(client_item(r, 0), 1);
     for (size_t i = 0; i < entries->count; i++)
         if (!add_entry(m, &entries->items[i])) return false;
     *more = entries->count == f->read_count;
@@ -325,11 +326,11 @@ static bool receive_part(struct mirror *m, struct copy *c, uint64_t *cursor)
     const struct client_reply *r = client_wait(f->synod);
     if (client_reply_code(r) == ERROR_ERR) return refuse(f, c, r->text), true;
     if (!r || r->type == CLIENT_ERROR) return reject(m, r, "copy a key");
-    if (c->commands.size + link_item(r, 1)->text.size > COPY_BYTES_MAX)
+    if (c->commands.size + client_item(r, 1)->text.size > COPY_BYTES_MAX)
         return refuse(f, c, BYTES("a copy may have at most 400 MiB")), true;
-    buf_append_bytes(&c->commands, link_item(r, 1)->text);
+    buf_append_bytes(&c->commands, client_item(r, 1)->text);
     f->awaited += !c->parts++;
-    *cursor = (uint64_t)link_item(r, 0)->integer;
+    *cursor = (uint64_t)client_item(r, 0)->integer;
     return true;
 }
 
@@ -396,9 +397,9 @@ static bool scan(struct mirror *m, struct mirror_batch *b, struct mirror_checkpo
     const struct client_reply *r =
         receive(m, "select a database") ? receive(m, "list the keys") : NULL;
     if (!r) return false;
-    if (!link_number_parse(link_item(r, 0)->text, &next->scan_cursor))
+    if (!link_number_parse(client_item(r, 0)->text, &next->scan_cursor))
         return reject(m, r, "list the keys");
-    const struct client_reply *keys = link_item(r, 1);
+    const struct client_reply *keys = client_item(r, 1);
     for (size_t i = 0; i < keys->count; i++)
         if (!is_reserved(next->scan_db, keys->items[i].text))
             mirror_batch_add(b, MIRROR_STALE, next->scan_db, keys->items[i].text, BYTES(""),
@@ -494,7 +495,7 @@ static bool start_copy(struct mirror *m, uint64_t created_ms)
     if (!created_ms && !(mirror_drop_feed(m) && mirror_create_feed(m, &created_ms))) return false;
     const struct client_reply *r = sides_call(m->sides, "XINFO STREAM __feed__:" MIRROR_FEED);
     m->failure = MIRROR_WAIT;
-    if (!r || !link_id_parse(link_field(r, "last-generated-id")->text, &next.position) ||
+    if (!r || !link_id_parse(client_field(r, "last-generated-id")->text, &next.position) ||
         !mirror_read_number(m, "INFO stats", "evicted_keys", &next.evicted_keys) ||
         !mirror_fence(m, &next.open))
         return false;
@@ -535,13 +536,13 @@ bool mirror_resume(struct mirror *m)
     const struct client_reply *r = read_feed_info(m);
     if (!r) return false;
     bool has_feed = r->type != CLIENT_ERROR;
-    uint64_t created_ms = (uint64_t)link_field(r, "created")->integer;
-    if (has_feed && !(link_field(r, "commands")->integer && link_field(r, "db")->integer < 0 &&
-                      client_reply_is(link_field(r, "match"), CLIENT_BULK, "*")))
+    uint64_t created_ms = (uint64_t)client_field(r, "created")->integer;
+    if (has_feed && !(client_field(r, "commands")->integer && client_field(r, "db")->integer < 0 &&
+                      client_reply_is(client_field(r, "match"), CLIENT_BULK, "*")))
         return mirror_fail(m, MIRROR_STOP,
                            "synod has a feed named " MIRROR_FEED " without MATCH * and COMMANDS; "
                            "drop it");
-    bool is_active = client_reply_is(link_field(r, "state"), CLIENT_BULK, "active");
+    bool is_active = client_reply_is(client_field(r, "state"), CLIENT_BULK, "active");
     if (!has_feed && m->has_committed)
         return mirror_fail(m, MIRROR_OVER, "the feed " MIRROR_FEED " was dropped");
     if (m->recopy || !m->has_checkpoint)

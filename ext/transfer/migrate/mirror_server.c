@@ -310,7 +310,7 @@ static const struct client_reply *finish(struct mirror *m, struct fence_settings
     if (r->type == CLIENT_NIL)
         return mirror_fail(m, MIRROR_RIVAL, "another --mirror or a --switch-back has taken over"),
                NULL;
-    r = link_item(r, 1);
+    r = client_item(r, 1);
     return r->type == CLIENT_ERROR ? (reject(m, r, "write a batch"), NULL) : r;
 }
 
@@ -324,9 +324,9 @@ static void put_key_line(struct buf *out, struct bytes key, struct bytes cause)
 
 static void adopt_marks(struct mirror *m, const struct client_reply *r)
 {
-    const struct client_reply *refused = link_item(r, 2), *stale = link_item(r, 3);
-    m->stale = (uint64_t)link_item(r, 0)->integer;
-    m->refused = (uint64_t)link_item(r, 1)->integer;
+    const struct client_reply *refused = client_item(r, 2), *stale = client_item(r, 3);
+    m->stale = (uint64_t)client_item(r, 0)->integer;
+    m->refused = (uint64_t)client_item(r, 1)->integer;
     buf_clear(&m->stale_sample);
     buf_clear(&m->refusals);
     buf_clear(&m->stale_lines);

@@ -338,7 +338,7 @@ static bool check_lost(struct mirror *m, const char *at)
     char ignored[256];
     struct client *c = *at ? client_connect(at, SOURCE_TIMEOUT_MS, ignored, sizeof ignored) : NULL;
     const struct client_reply *r = c ? client_call(c, "FEED INFO " MIRROR_FEED) : NULL;
-    bool runs = r && r->type == CLIENT_ARRAY && link_field(r, "lag-ms")->integer < QUIET_MS;
+    bool runs = r && r->type == CLIENT_ARRAY && client_field(r, "lag-ms")->integer < QUIET_MS;
     uint64_t complete_ms = m->checkpoint.complete_ms;
     client_free(c);
     sleep_ms(QUIET_MS);

@@ -42,16 +42,19 @@ static void print_path(const struct client_reply *r, const char *name, bool as_t
     if (!as_text && trace_diagram_draw(r, name, &diagram))
         fwrite(diagram.data, 1, diagram.size, stdout);
     else
-        for (size_t i = 0; i + 1 < r->count; i++)
-            printf("%.*s\n", (int)r->items[i].text.size, (const char *)r->items[i].text.data);
+        for (size_t i = 0; i + 1 < r->count; i++) {
+            struct bytes line = (as_text ? &r->items[i] : client_field(&r->items[i], "text"))->text;
+            printf("%.*s\n", (int)line.size, (const char *)line.data);
+        }
 }
 
 static int explain(struct client *c, bool as_text, int argc, char **argv)
 {
-    size_t count = (size_t)argc + 1;
-    struct bytes *args = mem_alloc(count * sizeof *args);
-    args[0] = BYTES("TRACE");
-    for (int i = 0; i < argc; i++) args[i + 1] = bytes_str(argv[i]);
+    size_t count = 0;
+    struct bytes *args = mem_alloc(((size_t)argc + 2) * sizeof *args);
+    args[count++] = BYTES("TRACE");
+    if (!as_text) args[count++] = BYTES("FIELDS");
+    for (int i = 0; i < argc; i++) args[count++] = bytes_str(argv[i]);
     client_append(c, count, args);
     mem_free(args);
     const struct client_reply *r = client_wait(c);

@@ -1,326 +1,184 @@
 #include "cli/admin/trace_diagram.h"
-#include "base/node_id.h"
 
+#include "base/node_id.h"
 #include "cli/admin/diagram.h"
 
-#include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 
-#define LINE_MAX 512
-
-struct trace_parser {
+struct drawing {
     struct diagram diagram;
-    const char *name;
+    const struct client_reply *step, *end; /* The lines of the trace. */
+    const char *name, *reply;              /* The labels of the first arrow and of the reply. */
     int client, entry_node;
 
     /* For a single-group command: */
     int leader, lane_of_node[NODE_POSITIONS + 1];
-    /* Microseconds: the estimated latency to the leader, the leader's last step, and the whole
-     * request. */
-    double one_way_us, last, total;
 
     /* For a cross-group transaction: */
     unsigned group[DIAGRAM_LANES], groups, hidden;
     bool entries; /* The diagram shows at least one log entry. */
 };
 
-/* One step of a cross-group transaction. */
-struct row {
-    double sent_us, replied_us;
-    bool at_coordinator, has_reply; /* at_coordinator: the step sent no request to a group. */
-    unsigned group;
-    int lane;
-    char phase[12], outcome[96];
+/* ---- the fields of a line ---- */
+
+struct text {
+    char of[DIAGRAM_WIDTH];
 };
 
-static const char *after(const char *line, const char *head)
+/* Returns `prefix`, followed by as much of the field as fits. */
+static struct text text(const char *prefix, const struct client_reply *step, const char *name)
 {
-    size_t size = strlen(head);
-    return strncmp(line, head, size) == 0 ? line + size : NULL;
+    struct text t;
+    struct bytes value = client_field(step, name)->text;
+    snprintf(t.of, sizeof t.of, "%s%.*s", prefix, (int)value.size,
+             value.size ? (const char *)value.data : "");
+    return t;
 }
 
-/* Copies line i of the reply into `line`, truncated to fit. */
-static const char *line_of(const struct client_reply *r, size_t i, char line[LINE_MAX])
+static double number(const struct client_reply *step, const char *name)
 {
-    struct bytes t = r->items[i].text;
-    size_t size = r->items[i].type == CLIENT_BULK ? t.size : 0;
-    if (size >= LINE_MAX) size = LINE_MAX - 1;
-    if (size) memcpy(line, t.data, size);
-    line[size] = 0;
-    return line;
+    return atof(text("", step, name).of);
 }
 
-static int node_lane(struct diagram *p, unsigned node, const char *subtitle)
+static bool has(const struct client_reply *step, const char *name)
 {
-    char head[20];
-    snprintf(head, sizeof head, "node %u", node);
-    return diagram_add_lane(p, head, subtitle);
+    return client_field(step, name)->type == CLIENT_BULK;
 }
 
-/* Returns the label for the final arrow to the client. */
-static const char *reply_label(const struct client_reply *r)
+static bool is(const struct client_reply *step, const char *name, const char *value)
 {
-    const struct client_reply *own = &r->items[r->count - 1];
-    if (own->type == CLIENT_ERROR) return "error";
-    return client_reply_is(own, CLIENT_STATUS, "OK") ? "OK" : "reply";
+    return client_reply_is(client_field(step, name), CLIENT_BULK, value);
+}
+
+/* Returns the first line of that kind, or g->end. */
+static const struct client_reply *find(const struct drawing *g, const char *kind)
+{
+    const struct client_reply *s = g->step;
+    while (s < g->end && !is(s, "step", kind)) s++;
+    return s;
 }
 
 /* ---- single-group commands ---- */
 
-static int replica_lane(struct trace_parser *g, unsigned node)
+/* Returns the lane of the node that the field names. A new lane gets the subtitle. */
+static int node_lane(struct drawing *g, const struct client_reply *step, const char *name,
+                     const char *subtitle)
 {
-    if (node > NODE_ID_MAX) return -1;
-    int *lane = &g->lane_of_node[node_position((uint16_t)node)];
-    if (!*lane) *lane = node_lane(&g->diagram, node, "replica") + 1;
+    int *lane = &g->lane_of_node[node_position((uint16_t)atoi(text("", step, name).of))];
+    if (!*lane) *lane = diagram_add_lane(&g->diagram, text("node ", step, name).of, subtitle) + 1;
     return *lane - 1;
 }
 
-static bool read_route(struct trace_parser *g, const char *line, unsigned group)
-{
-    unsigned entry_node, leader;
-    char subtitle[24];
-    if (sscanf(line, "route: asked node %u, leader node %u", &entry_node, &leader) != 2)
-        return false;
-    if (entry_node > NODE_ID_MAX || leader > NODE_ID_MAX || leader == 0) return false;
-    snprintf(subtitle, sizeof subtitle, "leads group %u", group);
-    g->client = diagram_add_lane(&g->diagram, "client", "");
-    g->entry_node = g->leader =
-        node_lane(&g->diagram, entry_node, entry_node == leader ? subtitle : "forwards");
-    if (entry_node != leader) g->leader = node_lane(&g->diagram, leader, subtitle);
-    g->lane_of_node[node_position((uint16_t)leader)] = g->leader + 1;
-    if (!g->lane_of_node[node_position((uint16_t)entry_node)])
-        g->lane_of_node[node_position((uint16_t)entry_node)] = g->entry_node + 1;
-    diagram_add_event(&g->diagram, 0, g->client, g->entry_node, g->name);
-    return true;
-}
-
-/* The leader's times are relative to its own start. This estimates the one-way latency to the
- * leader as half of the total time that the leader's steps do not account for. */
-static void estimate_latency(struct trace_parser *g, const struct client_reply *r)
-{
-    char line[LINE_MAX];
-    double at;
-    for (size_t i = 2; i + 1 < r->count; i++) {
-        line_of(r, i, line);
-        if (sscanf(line, " %lf us", &at) == 1) g->last = at;
-        const char *t = strstr(line, ": ");
-        if (after(line, "total at node") && t) g->total = atof(t + 2);
-    }
-    if (g->entry_node != g->leader && g->total > g->last) g->one_way_us = (g->total - g->last) / 2;
-    if (g->entry_node != g->leader)
-        diagram_add_event(&g->diagram, 0, g->entry_node, g->leader, "forwarded");
-}
-
-static void read_step(struct trace_parser *g, const char *line)
+static void draw_leader_step(struct drawing *g, const struct client_reply *s, double at)
 {
     struct diagram *p = &g->diagram;
-    char text[40];
-    unsigned node;
-    unsigned long long position;
-    double at;
-    int used = 0;
-    if (sscanf(line, " %lf us %n", &at, &used) != 1 || !used) return;
-    const char *event = line + used;
-    at += g->one_way_us;
-    if (after(event, "leader: node")) {
-        diagram_add_event(p, at, g->leader, g->leader, "evaluates");
-    } else if (after(event, "leader: nothing written")) {
-        diagram_add_event(p, at, g->leader, g->leader, "checks its lease");
-    } else if (sscanf(event, "leader: proposes the effects as the entry at position %llu",
-                      &position) == 1) {
-        snprintf(text, sizeof text, "proposes %llu", position);
-        diagram_add_event(p, at, g->leader, g->leader, text);
-    } else if (sscanf(event, "Accept sent to node %u", &node) == 1) {
-        diagram_add_event(p, at, g->leader, replica_lane(g, node), "Accept");
-    } else if (after(event, "on disk at node")) {
-        diagram_add_event(p, at, g->leader, g->leader, "* on disk");
-    } else if (sscanf(event, "Accepted by node %u", &node) == 1) {
-        diagram_add_event(p, at, replica_lane(g, node), g->leader, "on disk");
-    } else if (after(event, "chosen")) {
-        diagram_add_event(p, at, g->leader, g->leader, "* chosen, applied");
-    }
+    int node = node_lane(g, s, "node", "replica");
+    if (is(s, "step", "evaluate")) diagram_add_event(p, at, node, node, "evaluates");
+    if (is(s, "step", "confirm")) diagram_add_event(p, at, node, node, "checks its lease");
+    if (is(s, "step", "propose"))
+        diagram_add_event(p, at, node, node, text("proposes ", s, "position").of);
+    if (is(s, "step", "accept")) diagram_add_event(p, at, g->leader, node, "Accept");
+    if (is(s, "step", "on-disk"))
+        diagram_add_event(p, at, node, g->leader, node == g->leader ? "* on disk" : "on disk");
+    if (is(s, "step", "chosen")) diagram_add_event(p, at, node, node, "* chosen, applied");
 }
 
-static void read_single_group(struct trace_parser *g, const struct client_reply *r)
+/* The leader's times are relative to its own start. The one-way latency to the leader is estimated
+ * as half of the total time that the leader's steps do not account for. */
+static void draw_single_group(struct drawing *g, const struct client_reply *route)
 {
-    char line[LINE_MAX];
-    const char *reply = reply_label(r);
-    estimate_latency(g, r);
-    for (size_t i = 2; i + 1 < r->count; i++) read_step(g, line_of(r, i, line));
-    if (g->entry_node != g->leader)
-        diagram_add_event(&g->diagram, g->one_way_us + g->last, g->leader, g->entry_node, reply);
-    diagram_add_event(&g->diagram, g->total, g->entry_node, g->client, reply);
+    struct diagram *p = &g->diagram;
+    struct text leads = text("leads group ", route, "group");
+    bool is_forwarded = number(route, "node") != number(route, "leader");
+    double last = 0, total = number(find(g, "total"), "replied_us");
+    g->entry_node = node_lane(g, route, "node", is_forwarded ? "forwards" : leads.of);
+    g->leader = node_lane(g, route, "leader", leads.of);
+    diagram_add_event(p, 0, g->client, g->entry_node, g->name);
+    for (const struct client_reply *s = g->step; s < g->end; s++)
+        if (has(s, "at_us")) last = number(s, "at_us");
+    double one_way = is_forwarded && total > last ? (total - last) / 2 : 0;
+    if (is_forwarded) diagram_add_event(p, 0, g->entry_node, g->leader, "forwarded");
+    for (const struct client_reply *s = g->step; s < g->end; s++)
+        if (has(s, "at_us")) draw_leader_step(g, s, number(s, "at_us") + one_way);
+    if (is_forwarded) diagram_add_event(p, one_way + last, g->leader, g->entry_node, g->reply);
+    diagram_add_event(p, total, g->entry_node, g->client, g->reply);
 }
 
 /* ---- cross-group transactions ---- */
 
-static int group_lane(struct trace_parser *g, unsigned group)
+static int group_lane(const struct drawing *g, const struct client_reply *s)
 {
     unsigned i = 0;
-    while (i < g->groups && g->group[i] != group) i++;
+    while (i < g->groups && g->group[i] != number(s, "group")) i++;
     return i < g->groups ? g->entry_node + 1 + (int)i : -1;
 }
 
-static void read_group(struct trace_parser *g, unsigned group, unsigned leader)
+static void add_group(struct drawing *g, const struct client_reply *s)
 {
-    char head[20], subtitle[24];
-    snprintf(head, sizeof head, "group %u", group);
-    snprintf(subtitle, sizeof subtitle, leader ? "node %u leads" : "no leader", leader);
-    if (diagram_add_lane(&g->diagram, head, subtitle) >= 0)
-        g->group[g->groups++] = group;
+    char subtitle[24];
+    snprintf(subtitle, sizeof subtitle, is(s, "leader", "0") ? "no leader" : "node %.0f leads",
+             number(s, "leader"));
+    if (diagram_add_lane(&g->diagram, text("group ", s, "group").of, subtitle) >= 0)
+        g->group[g->groups++] = (unsigned)number(s, "group");
     else
         g->hidden++;
 }
 
-/* Shortens a step's outcome to a label that fits on an arrow. */
-static void outcome_label(const char *outcome, char label[24])
-{
-    size_t size = strcspn(outcome, ":(");
-    /* For example "TXNLOST the transaction ...". */
-    bool error = isupper((unsigned char)outcome[0]);
-    if (error) size = strcspn(outcome, " ");
-    if (strcmp(outcome, "all is still locked") == 0) outcome = "held", size = 4;
-    if (strcmp(outcome, "committed and applied") == 0) size = 9;
-    if (size > 23) size = 23;
-    memcpy(label, outcome, size);
-    label[size] = 0;
-}
-
-/* Parses "SENT REPLIED PHASE [group G at ]node N: OUTCOME". Returns false for any other line. */
-static bool read_row(const char *line, struct row *row)
-{
-    char replied[24];
-    unsigned node;
-    int used = 0;
-    *row = (struct row){.lane = -1};
-    if (sscanf(line, " %lf %23s %11s %n", &row->sent_us, replied, row->phase, &used) != 3 || !used)
-        return false;
-    const char *colon = strstr(line + used, ": ");
-    if (!colon) return false;
-    row->at_coordinator = sscanf(line + used, "group %u at node %u", &row->group, &node) != 2;
-    row->has_reply = replied[0] != '-';
-    if (row->has_reply) row->replied_us = atof(replied);
-    snprintf(row->outcome, sizeof row->outcome, "%s", colon + 2);
-    return true;
-}
-
-/* Draws a step that the coordinator performed locally. */
-static void draw_coordinator_step(struct trace_parser *g, const struct row *row, const char *reply)
+static void draw_coordinator_step(struct drawing *g, const struct client_reply *s)
 {
     struct diagram *p = &g->diagram;
-    char text[DIAGRAM_WIDTH];
-    if (strcmp(row->phase, "EVALUATE") == 0) {
-        bool misses = after(row->outcome, "rows") != NULL;
-        diagram_add_event(p, row->sent_us, g->entry_node, g->entry_node,
-                          misses ? "needs more rows" : "evaluates");
-    } else if (strcmp(row->phase, "ANSWER") == 0) {
-        diagram_add_event(p, row->sent_us, g->entry_node, g->client, reply);
-    } else if (atoi(row->outcome) > 1) {
-        snprintf(text, sizeof text, "try %s", row->outcome);
-        diagram_add_event(p, row->sent_us, DIAGRAM_ALL_LANES, 0, text);
+    double at = number(s, "sent_us");
+    if (is(s, "phase", "EVALUATE"))
+        diagram_add_event(p, at, g->entry_node, g->entry_node,
+                          is(s, "label", "missed") ? "needs more rows" : "evaluates");
+    if (is(s, "phase", "ANSWER")) diagram_add_event(p, at, g->entry_node, g->client, g->reply);
+    if (is(s, "label", "again"))
+        diagram_add_event(p, at, DIAGRAM_ALL_LANES, 0, text("try ", s, "result").of);
+}
+
+/* The next line may describe the request's log entry. The rest of the request's time is taken as
+ * network latency, half in each direction. */
+static void draw_request(struct drawing *g, const struct client_reply *s)
+{
+    struct diagram *p = &g->diagram;
+    int lane = group_lane(g, s);
+    double sent = number(s, "sent_us"), replied = number(s, "replied_us");
+    diagram_add_event(p, sent, g->entry_node, lane, text("", s, "phase").of);
+    if (!has(s, "replied_us")) return;
+    if (s + 1 < g->end && is(s + 1, "step", "entry")) {
+        double took = number(s + 1, "chosen_us"), rest = replied - sent - took;
+        diagram_add_event(p, sent + took + (rest > 0 ? rest / 2 : 0), lane, lane,
+                          text("* on disk: ", s + 1, "nodes").of);
+        g->entries = true;
     }
+    diagram_add_event(p, replied, lane, g->entry_node, text("", s, "label").of);
 }
 
-/* Draws the log entry of the step `row`, from a line like "entry E: on disk at node 1 +5.0 us, ...
- * chosen +7.0 us". The rest of the step's time is taken as network latency, half in each
- * direction. */
-static void draw_entry(struct trace_parser *g, const struct row *row, const char *line)
+static void draw_cross_group(struct drawing *g, const struct client_reply *head)
 {
-    char text[40] = "* on disk: ";
-    const char *chosen = strstr(line, "chosen +"), *at = line;
-    unsigned node;
-    for (bool first = true; (at = strstr(at, "at node ")) != NULL; at++, first = false) {
-        size_t size = strlen(text);
-        if (sscanf(at, "at node %u", &node) != 1) break;
-        snprintf(text + size, sizeof text - size, first ? "%u" : ",%u", node);
-    }
-    if (!chosen || !row->has_reply) return;
-    g->entries = true;
-    double took = atof(chosen + strlen("chosen +")), rest = row->replied_us - row->sent_us - took;
-    diagram_add_event(&g->diagram, row->sent_us + took + (rest > 0 ? rest / 2 : 0), row->lane,
-                      row->lane, text);
-}
-
-static void draw_reply(struct trace_parser *g, const struct row *row)
-{
-    char label[24];
-    if (row->at_coordinator || !row->has_reply) return;
-    outcome_label(row->outcome, label);
-    diagram_add_event(&g->diagram, row->replied_us, row->lane, g->entry_node, label);
-}
-
-static void read_cross_group(struct trace_parser *g, const struct client_reply *r,
-                             unsigned coordinator)
-{
-    char line[LINE_MAX];
-    struct row row = {.at_coordinator = true}, next;
-    unsigned group, lo, hi, node;
-    g->client = diagram_add_lane(&g->diagram, "client", "");
-    g->entry_node = node_lane(&g->diagram, coordinator, "coordinator");
+    g->entry_node = node_lane(g, head, "node", "coordinator");
     diagram_add_event(&g->diagram, 0, g->client, g->entry_node, g->name);
-    for (size_t i = 1; i + 1 < r->count; i++) {
-        line_of(r, i, line);
-        if (sscanf(line, "group %u: slots %u-%u, leader node %u", &group, &lo, &hi, &node) == 4) {
-            read_group(g, group, node);
-        } else if (read_row(line, &next)) {
-            draw_reply(g, &row);
-            row = next;
-            if (row.at_coordinator)
-                draw_coordinator_step(g, &row, reply_label(r));
-            else
-                diagram_add_event(&g->diagram, row.sent_us, g->entry_node,
-                                  row.lane = group_lane(g, row.group), row.phase);
-        } else if (strstr(line, "entry ")) {
-            draw_entry(g, &row, line);
-        }
+    for (const struct client_reply *s = g->step; s < g->end; s++) {
+        if (is(s, "step", "group")) add_group(g, s);
+        if (is(s, "step", "phase")) (has(s, "group") ? draw_request : draw_coordinator_step)(g, s);
     }
-    draw_reply(g, &row);
 }
 
 /* ---- both kinds ---- */
 
-static bool read_trace(struct trace_parser *g, const struct client_reply *r)
+static void put_foot(const struct drawing *g, struct buf *out)
 {
-    char line[LINE_MAX];
-    unsigned groups, slot, group, coordinator;
-    if (r->type != CLIENT_ARRAY || r->count < 3) return false;
-    line_of(r, 0, line);
-    if (sscanf(line, "transaction over %u group%*[s,] coordinated by node %u", &groups,
-               &coordinator) == 2) {
-        read_cross_group(g, r, coordinator);
-        return true;
-    }
-    if (sscanf(line, "hash: slot %u, group %u", &slot, &group) != 2 ||
-        !read_route(g, line_of(r, 1, line), group))
-        return false;
-    read_single_group(g, r);
-    return true;
-}
-
-/* Prints the totals from the trace's "total at node" line, which has the time until the reply and
- * may have the time until the transaction finished. */
-static void put_total(const char *line, struct buf *out)
-{
-    double reply_us, end;
-    int used = 0;
-    int got = sscanf(line, "total at node %*u: %lf us to the answer, %lf us until %n", &reply_us,
-                     &end, &used);
-    if (got >= 1) buf_printf(out, "replied after %.2f ms", reply_us / 1000);
-    if (got == 2 && used) buf_printf(out, "; %s after %.2f ms", line + used, end / 1000);
-    if (got >= 1) buf_printf(out, "\n");
-}
-
-static void put_foot(const struct trace_parser *g, const struct client_reply *r, struct buf *out)
-{
-    char line[LINE_MAX];
-    for (size_t i = 1; i + 1 < r->count; i++) {
-        line_of(r, i, line);
-        if (after(line, "total at node"))
-            put_total(line, out);
-        else if (after(line, "..."))
-            buf_printf(out, "%s\n", line);
+    for (const struct client_reply *s = g->step; s < g->end; s++) {
+        if (is(s, "step", "note")) buf_printf(out, "%s\n", text("", s, "text").of);
+        if (!is(s, "step", "total")) continue;
+        buf_printf(out, "replied after %.2f ms", number(s, "replied_us") / 1000);
+        if (has(s, "finished_us"))
+            buf_printf(out, "; all groups finished after %.2f ms", number(s, "finished_us") / 1000);
+        if (has(s, "timed_out_us"))
+            buf_printf(out, "; the trace timed out after %.2f ms",
+                       number(s, "timed_out_us") / 1000);
+        buf_u8(out, '\n');
     }
     if (g->entries)
         buf_printf(out, "(* on disk: the nodes that have made this log entry durable)\n");
@@ -330,10 +188,18 @@ static void put_foot(const struct trace_parser *g, const struct client_reply *r,
 
 bool trace_diagram_draw(const struct client_reply *r, const char *name, struct buf *out)
 {
-    struct trace_parser g = {.name = name};
-    bool good = read_trace(&g, r);
-    if (good) diagram_draw(&g.diagram, out);
-    if (good) put_foot(&g, r, out);
+    if (r->type != CLIENT_ARRAY || !r->count) return false;
+    struct drawing g = {.step = r->items, .end = r->items + r->count - 1, .name = name};
+    g.reply = g.end->type == CLIENT_ERROR                   ? "error"
+              : client_reply_is(g.end, CLIENT_STATUS, "OK") ? "OK"
+                                                            : "reply";
+    const struct client_reply *route = find(&g, "route"), *head = find(&g, "transaction");
+    bool is_single = route < g.end && find(&g, "evaluate") < g.end && find(&g, "total") < g.end;
+    if (!is_single && head == g.end) return false;
+    g.client = diagram_add_lane(&g.diagram, "client", "");
+    is_single ? draw_single_group(&g, route) : draw_cross_group(&g, head);
+    diagram_draw(&g.diagram, out);
+    put_foot(&g, out);
     diagram_deinit(&g.diagram);
-    return good;
+    return true;
 }

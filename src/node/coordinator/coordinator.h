@@ -60,7 +60,7 @@ void txn_session_free(struct client *c);
  * The client receives the reply when the transaction ends. `traced` requests TRACE output. Returns
  * the request, which the client's queue owns. */
 struct request *txn_begin(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                          bool traced);
+                          enum trace_form traced);
 /* Like txn_begin, for a command of one group that satisfies txn_may_batch. The command shares a
  * commit with its neighbours in the pipeline if it can, and otherwise returns to the router. */
 void txn_begin_promoted(struct client *c, const struct command *cmd, const struct cmd_args *a);

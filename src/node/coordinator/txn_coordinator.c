@@ -115,7 +115,7 @@ static void detach_request(struct transaction *t)
     (void)transaction_take_request(t);
 }
 
-static struct transaction *begin_with(struct request *r, bool traced);
+static struct transaction *begin_with(struct request *r, enum trace_form traced);
 
 /* Returns true if the command continues in a new transaction (FAILURE_PARTLY_DONE). An error of
  * a later transaction must not claim that nothing was changed. */
@@ -571,18 +571,19 @@ static void transaction_tick(struct timer *a)
 /* ---- entry points ---- */
 
 /* The transaction completes the request itself. */
-static struct transaction *begin_with(struct request *r, bool traced)
+static struct transaction *begin_with(struct request *r, enum trace_form traced)
 {
     struct node *n = r->node;
     request_claim_parent(r);
     struct transaction *t = transaction_new(n, TXN_KIND_COMMAND, r);
     t->start = txn_age(n);
+    r->trace.form = traced;
     if (traced) txn_trace_begin(t);
     return t;
 }
 
 struct request *txn_begin(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                          bool traced)
+                          enum trace_form traced)
 {
     bool behind = order_is_held(&c->order);
     publish_order_enter(c, cmd, a, ORDER_SENDER_COORDINATOR);
@@ -604,7 +605,7 @@ void txn_run(struct node *n, const struct router_command *c)
 
 void txn_from_request(struct request *r)
 {
-    bool traced = r->trace.enabled;
+    enum trace_form traced = r->trace.form;
     list_remove(&r->link);
     trace_end(r->trace.timeline);
     r->trace.timeline = NULL;

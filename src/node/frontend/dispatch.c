@@ -583,12 +583,14 @@ void request_sleep(struct client *c, const struct command *cmd, const struct cmd
 
 void request_trace(struct client *c, const struct cmd_args *a, struct reply *out)
 {
-    struct cmd_args inner = {a->v + 1, a->count - 1};
+    uint32_t skip = 1 + trace_wants_fields(a);
+    enum trace_form form = trace_wants_fields(a) ? TRACE_FIELDS : TRACE_TEXT;
+    struct cmd_args inner = {a->v + skip, a->count - skip};
     const struct command *cmd = command_find(&inner, NULL);
     if (cmd->kind == CMD_IS_EXEC)
-        multi_send_exec(c, true, (struct cmd_args){0}, out);
+        multi_send_exec(c, form, (struct cmd_args){0}, out);
     else
-        dispatch_keyed(c, cmd, &inner, true, out);
+        dispatch_keyed(c, cmd, &inner, form, out);
 }
 
 bool frontend_on_reply(struct request *r)

@@ -17,7 +17,7 @@ struct routed {
     const struct cmd_args *args;
     struct group *group; /* NULL if its keys have several */
     int32_t slot;        /* of its first key; negative if it is not routed by one */
-    bool traced;
+    enum trace_form traced;
     bool may_publish;
 };
 
@@ -53,6 +53,7 @@ static void queue(struct client *c, const struct routed *k)
     enter_group(c, k);
     struct request *r = make_request(c, k);
     r->trace.enabled = k->traced;
+    r->trace.form = k->traced;
     if (k->traced) r->trace.began = io_now(c->node->io);
     (void)enqueue(r, k->group);
 }
@@ -316,7 +317,7 @@ static bool take_way(struct client *c, const struct routed *k, enum way way)
 /* The facts are collected again after a way has declined, because a failed read may have closed the
  * replica. */
 void dispatch_routed(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                     struct group *g, int32_t slot, bool traced)
+                     struct group *g, int32_t slot, enum trace_form traced)
 {
     struct routed k = {cmd,  a,      g,
                        slot, traced, command_runs_others(cmd) && publish_order_applies(cmd, a)};
@@ -331,7 +332,7 @@ void dispatch_routed(struct client *c, const struct command *cmd, const struct c
 }
 
 void dispatch_keyed(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                    bool traced, struct reply *out)
+                    enum trace_form traced, struct reply *out)
 {
     int32_t slot;
     struct group *g = route_group(c, cmd, a, &slot, out);

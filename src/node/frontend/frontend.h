@@ -302,9 +302,10 @@ void multi_abandon(struct client *c);
  * Redis and returns true. */
 bool multi_reject_exec_args(struct client *c, const struct cmd_args *a, struct reply *out);
 void multi_begin(struct client *c, struct reply *out);
-/* Implements EXEC. `traced` is true for TRACE EXEC, which also reports the steps of the execution.
+/* Implements EXEC. `traced` is set for TRACE EXEC, which also reports the steps of the execution.
  * `token` has the idempotency_token_args of `IDEMPOTENT token EXEC`, or is empty. */
-void multi_send_exec(struct client *c, bool traced, struct cmd_args token, struct reply *out);
+void multi_send_exec(struct client *c, enum trace_form traced, struct cmd_args token,
+                     struct reply *out);
 void multi_discard(struct client *c, struct reply *out);
 void multi_watch_keys(struct client *c, const struct cmd_args *a, struct reply *out);
 void multi_unwatch(struct client *c, struct reply *out);
@@ -387,7 +388,7 @@ void script_client_closed(struct client *c);
  * several. `slot` is that of its first key, or negative. If `traced` is set, the reply is an array
  * of lines that describe its steps, followed by the command's own reply. */
 void dispatch_routed(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                     struct group *g, int32_t slot, bool traced);
+                     struct group *g, int32_t slot, enum trace_form traced);
 /* Runs a PUBLISH or SPUBLISH outside a transaction. It runs on this node, because it involves no
  * group. */
 void dispatch_publish(struct client *c, const struct command *cmd, const struct cmd_args *a);
@@ -397,7 +398,7 @@ void dispatch_publish(struct client *c, const struct command *cmd, const struct 
 void dispatch_retry(struct request *r, uint64_t since);
 /* Like dispatch_routed, but first finds the group. Writes routing errors to `out`. */
 void dispatch_keyed(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                    bool traced, struct reply *out);
+                    enum trace_form traced, struct reply *out);
 /* Returns true if the command may join the batch of its client's unfinished transactions. Its keys
  * must be in several slots, but may happen to be in one group, unless pipelines are ordered
  * (pipeline_order.h). Has no side effects. */

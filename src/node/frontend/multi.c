@@ -327,13 +327,14 @@ static const struct command *exec_named(uint32_t flags)
     return command_named(flags & CMD_DENYOOM ? "synod|exec" : "synod|exec-free");
 }
 
-static void reply_local_exec(struct multi_tail *tail, const struct cmd_args *a, bool traced,
-                             struct reply *out)
+static void reply_local_exec(struct multi_tail *tail, const struct cmd_args *a,
+                             enum trace_form traced, struct reply *out)
 {
     if (tail) tail->committed = true;
     if (traced)
         trace_put_lines(
-            out, BYTES("the transaction involves no group, so this node replies to it directly\n"),
+            out, traced,
+            BYTES("the transaction involves no group, so this node replies to it directly\n"),
             (struct bytes){0});
     reply_array(out, a->count - 3 + (tail ? tail->count : 0));
     for (uint32_t i = 3; i < a->count; i++)
@@ -358,7 +359,7 @@ bool multi_may_batch(struct client *c)
  * entries, later commands must wait until its outcome is known. It then runs as a cross-group
  * transaction, which blocks the client's pipeline. */
 static void exec_send(struct client *c, const struct command *cmd, const struct cmd_args *a,
-                      struct exec_databases dbs, bool traced, struct reply *out)
+                      struct exec_databases dbs, enum trace_form traced, struct reply *out)
 {
     int32_t slot;
     c->db = dbs.first;
@@ -491,7 +492,8 @@ static struct multi_tail *take_tail(struct multi *m)
     return t;
 }
 
-void multi_send_exec(struct client *c, bool traced, struct cmd_args token, struct reply *out)
+void multi_send_exec(struct client *c, enum trace_form traced, struct cmd_args token,
+                     struct reply *out)
 {
     struct multi *m = c->multi;
     if (!m || !m->active) return reply_error(out, "ERR EXEC without MULTI");

@@ -470,8 +470,9 @@ void trace_accepted(struct group *g, uint64_t position, uint16_t node);
 void trace_chosen(struct group *g, uint64_t position);
 void trace_report(const struct group *g, const struct timeline *t, struct buf *out);
 /* Writes one RESP array that contains each line of `text`, followed by `reply`, which is already
- * encoded. Every line must end in a newline. */
-void trace_put_lines(struct reply *out, struct bytes text, struct bytes reply);
+ * encoded. trace.c describes the lines. */
+void trace_put_lines(struct reply *out, enum trace_form form, struct bytes text,
+                     struct bytes reply);
 
 /* ---- txn_locks.c ---- */
 /* A LOCK for all keys of a database waits at least this long before the leader rejects it. */

@@ -7,7 +7,8 @@
  * command of a transaction is reported in one line, which the coordinator adds to its own trace
  * (txn_trace.c).
  *
- * cli/admin/trace_diagram.c parses these lines. */
+ * Each line has a text for people, and may then have fields for programs, each as a tab and
+ * NAME=VALUE. The client gets either the texts or the fields (docs/reference/trace.md). */
 #include "node/replica/replica.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -98,9 +99,14 @@ void trace_chosen(struct group *g, uint64_t position)
     }
 }
 
-static void put_step(struct buf *out, uint64_t began, uint64_t at, const char *text)
+/* A step that has not happened has the time 0, and is left out. */
+static void put_step(struct buf *out, const struct timeline *t, const char *step, uint16_t node,
+                     uint64_t at, const char *text)
 {
-    if (at) buf_printf(out, "%+8.1f us  %s\n", (double)(at - began) / 1000.0, text);
+    double us = (double)(at - t->began) / 1000.0;
+    if (at)
+        buf_printf(out, "%+8.1f us  %s\tstep=%s\tat_us=%.1f\tnode=%u\tposition=%llu\n", us, text,
+                   step, us, node, (unsigned long long)t->position);
 }
 
 /* Reports the entry of a transaction's internal command, if it wrote one. Times are microseconds
@@ -108,16 +114,20 @@ static void put_step(struct buf *out, uint64_t began, uint64_t at, const char *t
 static void report_line(struct node *n, const struct timeline *t, struct buf *out)
 {
     if (!t->position) return;
+    SCOPED_BUF nodes = {0};
     const char *sign = ": ";
     buf_printf(out, "entry %llu", (unsigned long long)t->position);
     NODE_FOR_EACH (n, i) {
         if (!t->disk[node_position(i)]) continue;
         buf_printf(out, "%son disk at node %u +%.1f us", sign, i,
                    (double)(t->disk[node_position(i)] - t->evaluated) / 1000.0);
+        buf_printf(&nodes, nodes.size ? ",%u" : "%u", i);
         sign = ", ";
     }
-    if (t->chosen)
-        buf_printf(out, "%schosen +%.1f us", sign, (double)(t->chosen - t->evaluated) / 1000.0);
+    double us = (double)(t->chosen - t->evaluated) / 1000.0;
+    if (!t->chosen) return;
+    buf_printf(out, "%schosen +%.1f us\tstep=entry\tchosen_us=%.1f\tnodes=", sign, us, us);
+    buf_append_bytes(out, buf_bytes(&nodes));
 }
 
 /* Appends the leader's steps to `out`, as text. */
@@ -125,15 +135,16 @@ void trace_report(const struct group *g, const struct timeline *t, struct buf *o
 {
     char text[160];
     struct node *n = g->node;
+    uint16_t self = n->identity.node;
     if (t->brief) {
         report_line(n, t, out);
         return;
     }
     snprintf(text, sizeof text, "leader: node %u evaluates the command on its view of group %u",
              n->identity.node, t->group);
-    put_step(out, t->began, t->evaluated, text);
+    put_step(out, t, "evaluate", self, t->evaluated, text);
     if (!t->position) {
-        put_step(out, t->began, t->evaluated,
+        put_step(out, t, "confirm", self, t->evaluated,
                  "leader: nothing written; the leader's lease (or a quorum) confirmed the "
                  "leadership after the read");
         return;
@@ -143,32 +154,44 @@ void trace_report(const struct group *g, const struct timeline *t, struct buf *o
              (unsigned long long)t->position,
              (unsigned long long)paxos_ballot_round(g->leadership.ballot),
              paxos_ballot_replica(g->leadership.ballot));
-    put_step(out, t->began, t->appended, text);
+    put_step(out, t, "propose", self, t->appended, text);
     NODE_FOR_EACH (n, i) {
         snprintf(text, sizeof text, "Accept sent to node %u", i);
-        put_step(out, t->began, t->sent[node_position(i)], text);
+        put_step(out, t, "accept", i, t->sent[node_position(i)], text);
     }
     NODE_FOR_EACH (n, i) {
         snprintf(text, sizeof text,
                  i == n->identity.node ? "on disk at node %u (the leader itself)"
                                        : "Accepted by node %u: it has it on disk",
                  i);
-        put_step(out, t->began, t->disk[node_position(i)], text);
+        put_step(out, t, "on-disk", i, t->disk[node_position(i)], text);
     }
-    put_step(out, t->began, t->chosen, "chosen (on disk at a majority) and applied at the leader");
-    put_step(out, t->began, io_now(n->io), "reply released");
+    put_step(out, t, "chosen", self, t->chosen,
+             "chosen (on disk at a majority) and applied at the leader");
+    put_step(out, t, "release", self, io_now(n->io), "reply released");
 }
 
-void trace_put_lines(struct reply *out, struct bytes text, struct bytes reply)
+static size_t count_of(struct bytes text, uint8_t byte)
 {
-    size_t lines = 0, at = 0;
-    for (size_t i = 0; i < text.size; i++) lines += text.data[i] == '\n';
+    size_t count = 0;
+    for (size_t i = 0; i < text.size; i++) count += text.data[i] == byte;
+    return count;
+}
+
+void trace_put_lines(struct reply *out, enum trace_form form, struct bytes text, struct bytes reply)
+{
+    size_t lines = count_of(text, '\n');
     reply_array(out, lines + 1);
-    while (at < text.size) {
-        size_t end = at;
-        while (text.data[end] != '\n') end++;
-        reply_bulk(out, bytes_of(text.data + at, end - at));
-        at = end + 1;
+    while (lines--) {
+        struct bytes line = bytes_cut(&text, "\n");
+        size_t fields = form == TRACE_FIELDS ? count_of(line, '\t') : 0;
+        if (form == TRACE_FIELDS) reply_map(out, 1 + fields), reply_bulk_str(out, "text");
+        reply_bulk(out, bytes_cut(&line, "\t"));
+        while (fields--) {
+            struct bytes value = bytes_cut(&line, "\t");
+            reply_bulk(out, bytes_cut(&value, "="));
+            reply_bulk(out, value);
+        }
     }
     buf_append_bytes(out->out, reply);
 }

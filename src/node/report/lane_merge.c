@@ -45,20 +45,6 @@ static void items_deinit(struct items *all)
     map_deinit(&all->by_hash);
 }
 
-/* Removes and returns the start of *rest, up to the first of `stops`, which is removed too. */
-static struct bytes take_until(struct bytes *rest, const char *stops)
-{
-    size_t size = rest->size;
-    for (const char *stop = stops; *stop && size; stop++) {
-        const uint8_t *found = memchr(rest->data, *stop, size);
-        if (found) size = (size_t)(found - rest->data);
-    }
-    struct bytes taken = bytes_of(rest->data, size);
-    if (size < rest->size) size++;
-    if (size) *rest = bytes_of(rest->data + size, rest->size - size);
-    return taken;
-}
-
 /* ---- INFO ---- */
 
 enum merge { MERGE_FIRST, MERGE_SUM, MERGE_MAX, MERGE_MIN };
@@ -88,7 +74,7 @@ static enum merge rule_for(struct bytes name)
 {
     for (size_t i = 0; i < COUNT_OF(rules); i++)
         for (struct bytes rest = bytes_str(rules[i].patterns); rest.size;)
-            if (bytes_glob(take_until(&rest, " "), name, false)) return rules[i].how;
+            if (bytes_glob(bytes_cut(&rest, " "), name, false)) return rules[i].how;
     const struct info_field *f = info_field_named(name);
     return f && (f->type == INFO_COUNTER || f->adds_up) ? MERGE_SUM : MERGE_FIRST;
 }
@@ -184,7 +170,7 @@ void lane_merge_info(struct bytes parts, struct buf *out)
 
 static void put_sample(struct bytes line, uint8_t lane, struct buf *out)
 {
-    struct bytes rest = line, name = take_until(&rest, "{ ");
+    struct bytes rest = line, name = bytes_cut(&rest, "{ ");
     bool has_labels = name.size < line.size && line.data[name.size] == '{';
     buf_append_bytes(out, name);
     buf_printf(out, has_labels ? "{lane=\"%u\"," : "{lane=\"%u\"} ", lane);
@@ -198,7 +184,7 @@ static void collect_samples(struct items *all, struct bytes text, uint8_t lane)
     struct item *metric = NULL;
     bool is_new = false;
     while (text.size) {
-        struct bytes line = take_until(&text, "\n");
+        struct bytes line = bytes_cut(&text, "\n");
         if (bytes_starts_with(line, "# HELP ")) {
             metric = items_find(all, line);
             is_new = !metric;

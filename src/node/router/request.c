@@ -232,12 +232,18 @@ void trace_reply(struct request *r, struct bytes wire)
     }
     buf_printf(&text, "hash: slot %u, group %u (slots %u-%u)\n", r->slot, r->group, g->slot_lo,
                g->slot_hi - 1);
-    buf_printf(&text, "route: asked node %u, leader node %u%s\n", n->identity.node,
-               group_leader_node(g), group_leader_node(g) == n->identity.node ? "" : ", forwarded");
+    buf_printf(&text,
+               "route: asked node %u, leader node %u%s"
+               "\tstep=route\tnode=%u\tleader=%u\tgroup=%u\tslot=%u\n",
+               n->identity.node, group_leader_node(g),
+               group_leader_node(g) == n->identity.node ? "" : ", forwarded", n->identity.node,
+               group_leader_node(g), r->group, r->slot);
     buf_append_bytes(&text, report);
-    buf_printf(&text, "total at node %u: %.1f us\n", n->identity.node,
-               (double)(io_now(n->io) - r->trace.began) / 1000.0);
-    trace_put_lines(&(struct reply){&combined, r->caller.version}, buf_bytes(&text), reply);
+    double us = (double)(io_now(n->io) - r->trace.began) / 1000.0;
+    buf_printf(&text, "total at node %u: %.1f us\tstep=total\treplied_us=%.1f\n", n->identity.node,
+               us, us);
+    trace_put_lines(&(struct reply){&combined, r->caller.version}, r->trace.form, buf_bytes(&text),
+                    reply);
     buf_deinit(&text);
     buf_deinit(&r->reply);
     r->reply = combined;

@@ -187,6 +187,7 @@ struct request_replica_wait {
  * (request.c, replica/trace.c). */
 struct request_trace {
     bool enabled;              /* the reply is wrapped in the report */
+    enum trace_form form;      /* on the client's node */
     uint64_t began;            /* monotonic ns at which the trace started */
     struct buf *report;        /* receives the trace text separately from the reply; or NULL */
     struct timeline *timeline; /* the steps recorded at the leader */

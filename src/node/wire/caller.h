@@ -6,6 +6,9 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+/* The form in which a client gets the steps of a command (node/replica/trace.c). */
+enum trace_form : uint8_t { TRACE_NONE, TRACE_TEXT, TRACE_FIELDS };
+
 struct caller {
     uint32_t user_id;      /* its ACL user (redis/acl/users.h); 0 for the node itself */
     uint32_t follow_epoch; /* of a migration (redis/command/follow.h); otherwise 0 */

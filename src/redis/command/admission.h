@@ -54,6 +54,12 @@ bool admission_runs_when_queued(const struct command *c);
  * runs once the transaction has committed. */
 bool admission_runs_after_commit(const struct command *c);
 
+/* Returns true for the arguments of "TRACE FIELDS command...". */
+static inline bool trace_wants_fields(const struct cmd_args *a)
+{
+    return a->count > 2 && bytes_equal_nocase(a->v[1], "fields");
+}
+
 /* Strips a wrapper from a command: for "TRACE command..." or "IDEMPOTENT token command...", returns
  * the wrapped command, or NULL if it is unknown. Returns any other command unchanged. Sets `inner`
  * to the arguments of the returned command, which are a slice of `a`. */
@@ -61,7 +67,7 @@ static inline const struct command *command_unwrap(const struct command *c,
                                                    const struct cmd_args *a, struct cmd_args *inner)
 {
     uint32_t skip = !c                             ? 0
-                    : c->kind == CMD_IS_TRACE      ? 1
+                    : c->kind == CMD_IS_TRACE      ? 1u + trace_wants_fields(a)
                     : c->kind == CMD_IS_IDEMPOTENT ? 1 + idempotency_token_args(a, 1).count
                                                    : 0;
     *inner = *a;

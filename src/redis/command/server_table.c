@@ -639,8 +639,8 @@ const struct command local_commands[] = {
     LOCAL("trace", -2, CMD_NOBEGIN | CMD_NOMULTI | CMD_NOSCRIPT, "cluster", "synod 0.1",
           "That of the wrapped command",
           "Runs a command or EXEC, and returns its reply with a timed trace of its replication or "
-          "two-phase commit",
-          "command [arg [arg ...]]", .kind = CMD_IS_TRACE),
+          "two-phase commit; with FIELDS, each line is a map for programs",
+          "[FIELDS] command [arg [arg ...]]", .kind = CMD_IS_TRACE),
     LOCAL("txn", -2, CMD_CONTAINER | CMD_LOADING, "transactions", "synod 0.1",
           "Depends on subcommand", "Groups the subcommands that inspect cross-group transactions",
           "", .traits = CMD_MONITORS | CMD_ACL_NOT_GROUP | CMD_REVEALS_ALL_KEYS),

@@ -11,6 +11,8 @@ const EXAMPLES = ["SET demo:a 1", "GET demo:a", "MSET demo:a 1 demo:b 2", "MULTI
 const runs = []; // Newest first: {id, line, startedMs, error, replies, trace}
 let recalled = -1;
 
+const fieldsOf = (line) => Object.fromEntries(line.map.map(([name, value]) => [name, visible(value, 500)]));
+
 // The reply of TRACE is its lines, followed by the reply of the traced command.
 async function execute(run, explain) {
   let commands;
@@ -21,11 +23,11 @@ async function execute(run, explain) {
   }
   const last = commands.at(-1) ?? [];
   const prefixed = /^(explain|trace)$/i.test(last[0]);
-  if (prefixed || explain) last.splice(0, prefixed ? 1 : 0, "TRACE");
+  if (prefixed || explain) last.splice(0, prefixed ? 1 + /^fields$/i.test(last[1]) : 0, "TRACE", "FIELDS");
   try {
     const replies = await send(commands), traced = replies.at(-1);
     if (last[0] !== "TRACE" || !Array.isArray(traced)) return { replies };
-    return { replies: [...replies.slice(0, -1), traced.at(-1)], trace: traced.slice(0, -1).map((line) => visible(line, 500)) };
+    return { replies: [...replies.slice(0, -1), traced.at(-1)], trace: traced.slice(0, -1).map(fieldsOf) };
   } catch (error) {
     return { error: describeFailure(error) };
   }
@@ -67,7 +69,7 @@ function result({ id, line, startedMs, error, replies, trace }) {
     !error && !replies && muted("Running…"),
     replies && h("pre", { tabindex: 0 }, replies.flatMap(replyLines).join("\n")),
     trace && [timeline(trace),
-      h("details", null, h("summary", null, "The trace as text"), h("pre", { tabindex: 0 }, trace.join("\n")))])));
+      h("details", null, h("summary", null, "The trace as text"), h("pre", { tabindex: 0 }, trace.map(({ text }) => text).join("\n")))])));
 }
 
 export default {

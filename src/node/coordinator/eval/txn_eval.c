@@ -207,9 +207,10 @@ static void wait_for_derived_data(struct transaction *t, const struct view *v)
 static void on_evaluated(struct transaction *t, struct view *v, bool upgraded)
 {
     if (t->trace)
-        txn_trace_eval_end(t, v->missed              ? "rows are missing"
-                              : t->eval.watch_failed ? "a watched key was modified"
-                                                     : "all commands are done");
+        txn_trace_eval_end(t, v->missed,
+                           v->missed              ? "rows are missing"
+                           : t->eval.watch_failed ? "a watched key was modified"
+                                                  : "all commands are done");
     if (t->kind == TXN_KIND_LEADER_SCRIPT && (v->refused == VIEW_CROSS_GROUP || t->parts > 1))
         return txn_eval_report(t, TXN_EVAL_OTHER_GROUP);
     if (v->refused == VIEW_NOT_READY) return wait_for_derived_data(t, v);

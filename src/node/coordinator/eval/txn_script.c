@@ -299,7 +299,7 @@ static void request_missing(struct txn_script *s)
     bool upgrade = s->state == RUN_UPGRADE;
     s->state = RUN_WAITING;
     n->stats.script_waits++;
-    if (t->trace) txn_trace_eval_end(t, "the script pauses");
+    if (t->trace) txn_trace_eval_end(t, false, "the script pauses");
     upgrade ? transaction_lock_more(t, s->upgrade_part) : transaction_fetch_missing(t, view_of(s));
     /* The replies of an interactive transaction leave before its commit confirms the leadership. */
     if (t->eval.script && t->kind != TXN_KIND_INTERACTIVE && n->router.last_id == last_id + 1)

@@ -5,12 +5,7 @@
  * request. The reply is sent when all attempts have ended, so that it can show how each group
  * finished, or after TRACE_WAIT. An untraced transaction pays only for a pointer check.
  *
- * The reply consists of lines of text followed by the command's own reply, as in trace.c.
- * cli/admin/trace_diagram.c parses these lines:
- *
- *   group G: slots LO-HI, leader node N
- *   SENT REPLIED PHASE group G at node N: RESULT    times: us since the request began, or -
- *   SENT REPLIED PHASE node N: RESULT               local steps: EVALUATE, ANSWER, TRY */
+ * The reply consists of lines of text followed by the command's own reply, as in trace.c. */
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/coordinator/state/txn_trace.h"
@@ -21,7 +16,7 @@
 #define STEPS_MAX     256
 #define TRACE_WAIT    (2000 * MS)
 #define OUTCOME_BYTES 88
-#define REPORT_BYTES  256
+#define REPORT_BYTES  400
 
 struct step {
     char phase[12];
@@ -29,6 +24,7 @@ struct step {
     uint32_t group;
     uint16_t node;
     uint64_t sent_at, replied_at; /* in ns; replied_at is 0 until the reply arrives */
+    char label[16];               /* the outcome in one word */
     char outcome[OUTCOME_BYTES], report[REPORT_BYTES];
 };
 
@@ -47,10 +43,13 @@ static uint64_t now(const struct txn_trace *trace)
     return io_now(trace->node->io);
 }
 
-static void put_text(char *out, size_t size, struct bytes text)
+/* Only a report may keep its tabs, which separate its fields. */
+static void put_text(char *out, size_t size, struct bytes text, bool has_fields)
 {
     size_t n = text.size < size - 1 ? text.size : size - 1;
-    for (size_t i = 0; i < n; i++) out[i] = isprint(text.data[i]) ? (char)text.data[i] : ' ';
+    for (size_t i = 0; i < n; i++)
+        out[i] = isprint(text.data[i]) || (has_fields && text.data[i] == '\t') ? (char)text.data[i]
+                                                                               : ' ';
     out[n] = 0;
 }
 
@@ -70,11 +69,13 @@ static struct step *step_new(struct txn_trace *trace, const char *phase)
     return s;
 }
 
-static void add_local_step(struct txn_trace *trace, const char *phase, const char *outcome)
+static void add_local_step(struct txn_trace *trace, const char *phase, const char *label,
+                           const char *outcome)
 {
     struct step *s = step_new(trace, phase);
     if (!s) return;
     s->local = true;
+    snprintf(s->label, sizeof s->label, "%s", label);
     snprintf(s->outcome, sizeof s->outcome, "%s", outcome);
 }
 
@@ -87,7 +88,7 @@ static void add_attempt_step(struct transaction *t)
     txn_put_name(&id, t->id);
     snprintf(text, sizeof text, "%u, as transaction %.*s", ++t->trace->tries, (int)id.size,
              (const char *)id.data);
-    add_local_step(t->trace, "TRY", text);
+    add_local_step(t->trace, "TRY", t->trace->tries > 1 ? "again" : "first", text);
 }
 
 void txn_trace_begin(struct transaction *t)
@@ -161,21 +162,30 @@ uint32_t txn_trace_request(struct transaction *t, uint32_t part, const char *nam
     return t->trace->steps;
 }
 
-static const char *describe_result(const struct transaction *t, uint32_t part, const char *phase,
-                                   struct parsed_reply result)
+struct outcome_text {
+    const char *label, *text; /* without a text, the label serves as one */
+};
+
+static struct outcome_text describe_result(const struct transaction *t, uint32_t part,
+                                           const char *phase, struct parsed_reply result)
 {
+    typedef struct outcome_text o;
     bool committed = result.type == REPLY_TYPE_INTEGER && txn_answer_of(result.number).value == 1;
     bool wrote = t->machine.commits && t->state[part].writes;
     switch (phase[0]) {
-    case 'L': return "locked";
-    case 'H': return "all is still locked";
-    case 'P': return reply_is_integer(result, 0) ? "not prepared" : "prepared";
+    case 'L': return (o){"locked"};
+    case 'H': return (o){"held", "all is still locked"};
+    case 'P':
+        return reply_is_integer(result, 0) ? (o){"unprepared", "not prepared"} : (o){"prepared"};
     case 'R':
-        if (strcmp(phase, "RELEASE") == 0) return "all was still locked, and is released";
-        return committed ? "committed" : "ended";
-    case 'A': return "committed and applied";
-    case 'D': return committed ? "committed: this group is the primary" : "unknown transaction";
-    default: return wrote ? "applied" : "released";
+        if (strcmp(phase, "RELEASE") == 0)
+            return (o){"released", "all was still locked, and is released"};
+        return (o){committed ? "committed" : "ended"};
+    case 'A': return (o){"committed", "committed and applied"};
+    case 'D':
+        return committed ? (o){"committed", "committed: this group is the primary"}
+                         : (o){"unknown", "unknown transaction"};
+    default: return (o){wrote ? "applied" : "released"};
     }
 }
 
@@ -187,23 +197,25 @@ void txn_trace_response(struct transaction *t, uint32_t step, uint32_t part,
     t->trace->in_flight--;
     s->replied_at = now(t->trace);
     if (g && group_leader_node(g)) s->node = group_leader_node(g);
-    if (result.failure)
-        put_text(s->outcome, sizeof s->outcome, result.bytes);
-    else
-        snprintf(s->outcome, sizeof s->outcome, "%s", describe_result(t, part, s->phase, result));
-    put_text(s->report, sizeof s->report, report);
+    struct outcome_text o = describe_result(t, part, s->phase, result);
+    struct bytes text = result.failure ? result.bytes : bytes_str(o.text ? o.text : o.label);
+    put_text(s->outcome, sizeof s->outcome, text, false);
+    put_text(s->label, sizeof s->label, result.failure ? bytes_cut(&text, " ") : bytes_str(o.label),
+             false);
+    put_text(s->report, sizeof s->report, report, true);
 }
 
 void txn_trace_eval_begin(struct transaction *t)
 {
-    add_local_step(t->trace, "EVALUATE", "");
+    add_local_step(t->trace, "EVALUATE", "", "");
 }
 
-void txn_trace_eval_end(struct transaction *t, const char *outcome)
+void txn_trace_eval_end(struct transaction *t, bool missed, const char *outcome)
 {
     struct step *s = t->trace->steps ? &t->trace->step[t->trace->steps - 1] : NULL;
     if (!s || strcmp(s->phase, "EVALUATE") != 0 || s->replied_at) return; /* the trace was full */
     s->replied_at = now(t->trace);
+    snprintf(s->label, sizeof s->label, missed ? "missed" : "evaluated");
     snprintf(s->outcome, sizeof s->outcome, "%s", outcome);
 }
 
@@ -212,11 +224,11 @@ void txn_trace_client_reply(struct transaction *t, struct request *r)
     struct txn_trace *trace = t->trace;
     struct parsed_reply result = request_result(r);
     char text[OUTCOME_BYTES] = "the client's reply is known";
-    if (result.failure) put_text(text, sizeof text, result.bytes);
+    if (result.failure) put_text(text, sizeof text, result.bytes, false);
     trace->replied_at = now(trace);
     trace->until = trace->node->now + TRACE_WAIT;
     trace->r = r;
-    add_local_step(trace, "ANSWER", text);
+    add_local_step(trace, "ANSWER", result.failure ? "error" : "reply", text);
     transaction_tick_at(t, trace->until);
 }
 
@@ -240,8 +252,9 @@ static uint32_t put_groups(const struct txn_trace *trace, struct buf *out)
             known = !trace->step[k].local && trace->step[k].group == s->group;
         if (known) continue;
         count++;
-        buf_printf(out, "group %u: slots %u-%u, leader node %u\n", s->group, g->slot_lo,
-                   g->slot_hi ? g->slot_hi - 1 : 0, s->node);
+        buf_printf(out, "group %u: slots %u-%u, leader node %u\tstep=group\tgroup=%u\tleader=%u\n",
+                   s->group, g->slot_lo, g->slot_hi ? g->slot_hi - 1 : 0, s->node, s->group,
+                   s->node);
     }
     return count;
 }
@@ -255,11 +268,13 @@ static void put_step(const struct txn_trace *trace, const struct step *s, struct
         buf_printf(out, "%11s  ", "-");
     buf_printf(out, "%-8s  ", s->phase);
     if (!s->local) buf_printf(out, "group %u at ", s->group);
-    buf_printf(out, "node %u", s->local ? trace->node->identity.node : s->node);
-    if (s->local || s->replied_at)
-        buf_printf(out, ": %s\n", s->outcome);
-    else
-        buf_printf(out, ": not answered yet\n");
+    uint16_t node = s->local ? trace->node->identity.node : s->node;
+    const char *outcome = s->local || s->replied_at ? s->outcome : "not answered yet";
+    buf_printf(out, "node %u: %s\tstep=phase\tphase=%s\tnode=%u\tsent_us=%.1f\tlabel=%s\tresult=%s",
+               node, outcome, s->phase, node, us(trace, s->sent_at), s->label, outcome);
+    if (s->replied_at) buf_printf(out, "\treplied_us=%.1f", us(trace, s->replied_at));
+    if (!s->local) buf_printf(out, "\tgroup=%u", s->group);
+    buf_u8(out, '\n');
     if (s->report[0]) buf_printf(out, "%37s%s\n", "", s->report);
 }
 
@@ -267,16 +282,25 @@ static void put_text_of(const struct txn_trace *trace, struct buf *out)
 {
     SCOPED_BUF groups = {0};
     uint32_t count = put_groups(trace, &groups);
-    buf_printf(out, "transaction over %u group%s, coordinated by node %u, tries: %u\n", count,
-               count == 1 ? "" : "s", trace->node->identity.node, trace->tries);
+    buf_printf(out,
+               "transaction over %u group%s, coordinated by node %u, tries: %u"
+               "\tstep=transaction\tgroups=%u\tnode=%u\n",
+               count, count == 1 ? "" : "s", trace->node->identity.node, trace->tries, count,
+               trace->node->identity.node);
     buf_append_bytes(out, buf_bytes(&groups));
     buf_printf(out, "   sent us   replied us  phase     where: result\n");
     for (uint32_t i = 0; i < trace->steps; i++) put_step(trace, &trace->step[i], out);
-    if (trace->steps_dropped) buf_printf(out, "... and %u more steps\n", trace->steps_dropped);
-    if (trace->in_flight) buf_printf(out, "... %u steps have no reply yet\n", trace->in_flight);
-    buf_printf(out, "total at node %u: %.1f us to the answer, %.1f us until %s\n",
-               trace->node->identity.node, us(trace, trace->replied_at), us(trace, now(trace)),
-               trace->in_flight ? "the trace timed out" : "all groups finished");
+    if (trace->steps_dropped)
+        buf_printf(out, "... and %u more steps\tstep=note\n", trace->steps_dropped);
+    if (trace->in_flight)
+        buf_printf(out, "... %u steps have no reply yet\tstep=note\n", trace->in_flight);
+    double replied = us(trace, trace->replied_at), ended = us(trace, now(trace));
+    buf_printf(out,
+               "total at node %u: %.1f us to the answer, %.1f us until %s"
+               "\tstep=total\treplied_us=%.1f\t%s_us=%.1f\n",
+               trace->node->identity.node, replied, ended,
+               trace->in_flight ? "the trace timed out" : "all groups finished", replied,
+               trace->in_flight ? "timed_out" : "finished", ended);
 }
 
 static void put_reply(struct txn_trace *trace)
@@ -284,7 +308,7 @@ static void put_reply(struct txn_trace *trace)
     struct request *r = trace->r;
     struct buf whole = {0}, text = {0};
     put_text_of(trace, &text);
-    trace_put_lines(&(struct reply){&whole, r->caller.version}, buf_bytes(&text),
+    trace_put_lines(&(struct reply){&whole, r->caller.version}, r->trace.form, buf_bytes(&text),
                     buf_bytes(&r->reply));
     buf_deinit(&text);
     buf_deinit(&r->reply);

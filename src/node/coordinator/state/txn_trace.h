@@ -29,7 +29,7 @@ uint32_t txn_trace_request(struct transaction *t, uint32_t part, const char *nam
 void txn_trace_response(struct transaction *t, uint32_t step, uint32_t part,
                         struct parsed_reply result, struct bytes report);
 void txn_trace_eval_begin(struct transaction *t);
-void txn_trace_eval_end(struct transaction *t, const char *outcome);
+void txn_trace_eval_end(struct transaction *t, bool missed, const char *outcome);
 /* For a transaction under TRACE: records that the reply to request `r` is ready. The reply is sent
  * together with the report once all participating groups have finished, or after 2 s. */
 void txn_trace_client_reply(struct transaction *t, struct request *r);
