@@ -417,7 +417,7 @@ static bool is_obsolete(struct view *v, struct bytes row)
            (o.type != OBJECT_HASH || !o.maps);
 }
 
-void erase_survey(struct view *v, const struct cmd_args *a, struct reply *out)
+static void erase_survey(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct inquiry q;
     struct survey s = {&q};
@@ -518,10 +518,10 @@ static void cmd_bgrewriteaof(struct view *v, const struct cmd_args *a, struct re
     reply_simple(out, "Background append only file rewriting started");
 }
 
-#define INTERNAL(name, arity, flags, key, fn, summary)                                             \
+#define INTERNAL(name, arity, flags, key, fn, summary, ...)                                        \
     {                                                                                              \
         name, "synod", arity, CMD_INTERNAL | CMD_NOSCRIPT | (flags), key, key, !!(key),            \
-            CMD_FANOUT_NONE, fn, "cluster", "synod 0.12", "O(N)", summary, ""                      \
+            CMD_FANOUT_NONE, fn, "cluster", "synod 0.12", "O(N)", summary, "", __VA_ARGS__         \
     }
 
 const struct command erase_commands[] = {
@@ -541,6 +541,7 @@ const struct command erase_commands[] = {
              "Finds the oldest snapshot and job"),
     INTERNAL("erase-rows", 4, CMD_WRITE, 0, erase_rows, "Deletes obsolete rows"),
     INTERNAL("erase-survey", 4, CMD_READONLY, 0, erase_survey,
-             "Finds the rows that hold deleted data"),
+             "Finds the rows that hold deleted data",
+             .traits = CMD_LONG_READ | CMD_FORGETS_REPLIES),
 };
 const size_t erase_command_count = COUNT_OF(erase_commands);

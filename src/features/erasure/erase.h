@@ -69,6 +69,4 @@ bool erase_answer_decode(struct bytes in, struct erase_answer *out);
 /* Replaces *to with `hold` if that is older. */
 void erase_hold_add(struct erase_hold *to, struct erase_hold hold);
 
-cmd_fn erase_survey;
-
 #endif

@@ -646,9 +646,14 @@ static bool publish_fits(const struct cmd_args *a, struct reply *out)
     return fits;
 }
 
-enum job_into job_published_type(const struct cmd_args *a)
+/* All keys that one JOB-PUBLISH writes have the type of its first. */
+static struct cmd_event published_event(const struct cmd_args *a)
 {
-    return (enum job_into)a->v[PUBLISH_FIRST + 1].data[0];
+    switch (a->v[PUBLISH_FIRST + 1].data[0]) {
+    case JOB_INTO_JSON: return (struct cmd_event){'d', "json.set"};
+    case JOB_INTO_HASH: return (struct cmd_event){'h', "hset"};
+    default: return (struct cmd_event){'$', "set"};
+    }
 }
 
 static struct bytes text_of(struct bytes value)
@@ -800,15 +805,32 @@ static void job_read(struct view *v, const struct cmd_args *a, struct reply *out
     run(v, a, false, out);
 }
 
-bool job_row_key(const struct command *c, const struct cmd_args *a, struct buf *out)
+/* The transaction that publishes a job's result locks the job's head (struct job_head). Commands
+ * that may replace or delete the job's record must wait for that lock. */
+static bool head_key(const struct cmd_args *a, uint32_t at, struct buf *out)
 {
-    uint32_t at = c->fn == job_publish ? 2 : 3;
-    bool is = c->fn == job_publish ||
-              (c->fn == job_write && (arg_is(a, 2, "record") || arg_is(a, 2, "forget")));
-    if (!is || a->count <= at || a->v[at].size != 8) return false;
+    if (a->count <= at || a->v[at].size != 8) return false;
     job_key(out, 'h', number_at(a, at));
     return true;
 }
+
+static bool publish_row_key(const struct cmd_args *a, struct buf *out)
+{
+    return head_key(a, 2, out);
+}
+
+static bool write_row_key(const struct cmd_args *a, struct buf *out)
+{
+    return (arg_is(a, 2, "record") || arg_is(a, 2, "forget")) && head_key(a, 3, out);
+}
+
+static bool has_abandoned(struct view *v, const struct db_snapshot_meta *s)
+{
+    return s->job && !job_uses_snapshot(v, s->job, s->id);
+}
+
+static const struct snapshot_owner job_snapshots = {has_abandoned};
+EXTENSION_ADD(snapshot_owners, job_snapshots);
 
 bool job_wakes_owner(const struct command *c, const struct cmd_args *a)
 {
@@ -829,10 +851,11 @@ bool job_needs_disk_space(const struct command *c, const struct cmd_args *a)
 const struct command job_commands[] = {
     JOB("job", -3, CMD_SYSTEM | CMD_WRITE, 0, 0, 0, job_write,
         "Changes the stored state of jobs: NEW, OWN, RECORD, NEWS, STAGE, UNSTAGE, CLEAN, CANCEL, "
-        "FORGET"),
+        "FORGET",
+        .row_key = write_row_key),
     JOB("job-publish", -6, CMD_WRITE | CMD_DENYOOM, PUBLISH_FIRST, -1, 2, job_publish,
-        "Writes the output of a job to keys, exactly once", .event = "set",
-        .emit = EMIT_JOB_OUTPUT),
+        "Writes the output of a job to keys, exactly once", .traits = CMD_WRITES_KEYS,
+        .emit = EMIT_CHOSEN, .choose_event = published_event, .row_key = publish_row_key),
     JOB("job-read", -3, CMD_SYSTEM | CMD_READONLY, 0, 0, 0, job_read,
         "Reads the stored state of jobs: LIVE, LIST, GET, STAGED"),
 };

@@ -88,8 +88,6 @@
 #define JOB_PUBLISH_BYTES (64u << 20)
 
 cmd_fn job_publish;
-/* Returns the type of the keys that a successful JOB-PUBLISH with at least one key has written. */
-enum job_into job_published_type(const struct cmd_args *a);
 
 /* Returns true if a job in this phase (enum job_phase) has a result that JOB RESULT reads from its
  * staged output. A job with INTO has one only if it computed the whole result but then failed. */
@@ -142,10 +140,6 @@ struct job_owned {
 };
 bool job_owned_get(struct bytes in, struct job_owned *o);
 
-/* If the command may replace or delete a job's stored state, writes the storage key of that state's
- * summary (struct job_head) and returns true. The transaction that publishes a job's result locks
- * this key, so such commands must wait for it. */
-bool job_row_key(const struct command *c, const struct cmd_args *a, struct buf *out);
 /* Returns true for the internal commands that submit or cancel a job (SYNOD JOB NEW and CANCEL),
  * after which the node that schedules jobs must be woken. */
 bool job_wakes_owner(const struct command *c, const struct cmd_args *a);

@@ -19,6 +19,7 @@
 #define SYNOD_FEATURES_JOBS_RECORDS_H
 
 #include "base/buf.h"
+#include "redis/types/record_type.h"
 
 /* Maximum encoded size of one input record (a key with its value) of a map task. A job cannot read
  * a larger Redis string. */
@@ -26,18 +27,6 @@
 /* A large Redis collection is passed to a map task in several records. When one record reaches this
  * size, the collection continues in the next. */
 #define RECORD_PART_BYTES (1u << 20)
-
-enum record_type {
-    RECORD_STRING,
-    RECORD_HASH,
-    RECORD_LIST,
-    RECORD_SET,
-    RECORD_ZSET,
-    RECORD_STREAM,
-    RECORD_JSON,
-    RECORD_MODULE, /* A text that describes a value of an extension's type. */
-    RECORD_TYPES
-};
 
 /* Returns true if a record of this type holds one byte string instead of items. */
 static inline bool record_is_whole(unsigned type)

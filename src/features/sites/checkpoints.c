@@ -95,7 +95,8 @@ static bool add_site(void *ctx, uint64_t cursor, const struct object *o)
     return true;
 }
 
-void sites_read(struct view *v, const struct cmd_args *a, struct reply *out)
+/* SYNOD SITES-READ key, where the key is SITE_SUFFIX. */
+static void sites_read(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct listing l = {v};
     uint16_t slot = view_slot(v, a->v[2]);
@@ -114,5 +115,5 @@ void sites_read(struct view *v, const struct cmd_args *a, struct reply *out)
 const struct command sites_commands[] = {
     {"sites-read", "synod", 3, CMD_INTERNAL | CMD_NOSCRIPT | CMD_READONLY, 2, 2, 1, CMD_FANOUT_NONE,
      sites_read, "cluster", "synod 0.12", "O(N)", "Describes the links that write to this cluster",
-     ""}};
+     "", .traits = CMD_LONG_READ}};
 const size_t sites_command_count = 1;

@@ -32,10 +32,4 @@ static inline bool site_is_late(int64_t lag_ms, int64_t delay_ms, int64_t lag_ms
     return lag_ms < 0 || lag_ms - delay_ms > lag_ms_max;
 }
 
-struct cmd_args;
-struct reply;
-struct view;
-/* SYNOD SITES-READ key, where the key is SITE_SUFFIX. */
-void sites_read(struct view *v, const struct cmd_args *a, struct reply *out);
-
 #endif

@@ -3,10 +3,7 @@
 #include "node/replica/hot_session.h"
 #include "base/assert.h"
 #include "node/core/evaluation.h"
-#include "features/sites/checkpoints.h"
 #include "redis/command/database.h"
-#include "features/erasure/erase.h"
-#include "features/jobs/job.h"
 #include "redis/command/blocking.h"
 #include "redis/encoding/string_value.h"
 #include "redis/internal/db_snapshot.h"
@@ -17,11 +14,11 @@
 #include "node/replica/leader_hooks.h"
 #include "node/replica/read_index.h"
 #include "node/replica/site.h"
-#include "features/backup/standby/state.h"
 #include "shard/lookahead.h"
 #include "node/replica/disk_space.h"
 #include "node/core/traffic.h"
 #include "redis/command/full_disk.h"
+#include "redis/command/follow.h"
 
 /* limit for an offloaded command; equal to the request deadline */
 #define OFFLOAD_NS_MAX (10000 * MS)
@@ -32,7 +29,7 @@
 
 bool replica_is_offloadable_read(const struct command *cmd)
 {
-    if (cmd->fn == sites_read || cmd->fn == erase_survey) return true;
+    if (cmd->traits & CMD_LONG_READ) return true;
     return cmd->flags & CMD_READONLY && !(cmd->flags & (CMD_GROUP | CMD_SYSTEM | CMD_SCRIPT |
                                                         CMD_UNDECLARED_KEYS | CMD_INTERNAL));
 }
@@ -47,7 +44,7 @@ uint64_t replica_inline_ns_max(const struct node *n, const struct command *cmd,
 {
     if (replica_is_offloadable_read(cmd) || lock_traits(cmd, a) & PAGE_QUERIES)
         return n->config.inline_read_ns;
-    if (cmd->fn == job_publish) return n->config.inline_write_ns; /* it is like an MSET */
+    if (cmd->traits & CMD_WRITES_KEYS) return n->config.inline_write_ns;
     bool may = cmd->flags & CMD_WRAPPER
                    ? !script_needs_no_keys(cmd, a) || script_runs_in_turns(cmd, a)
                    : cmd->first && !(cmd->flags & (CMD_SYSTEM | CMD_INTERNAL));

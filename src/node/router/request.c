@@ -26,7 +26,6 @@
 #include "redis/command/tables.h"
 #include "shard/key_layout.h"
 #include "node/router/leader_receipts.h"
-#include "features/erasure/erase.h"
 
 #include <stdio.h>
 
@@ -547,7 +546,7 @@ void request_evaluated(struct request *r)
     struct node *n = r->node;
     r->receipt.sent_at = r->node->now;
     if (r->receipt.boot) leader_receipts_note_reply(r, r->writes && !r->barrier.read_seq);
-    if (r->command->fn == erase_survey) leader_receipts_forget(group_of(n, r->group));
+    if (r->command->traits & CMD_FORGETS_REPLIES) leader_receipts_forget(group_of(n, r->group));
     if (r->trace.timeline)
         trace_evaluated(n, r->trace.timeline, r->barrier.read_seq ? 0 : r->barrier.position);
     if (r->origin.node) request_pass_turn(r);

@@ -213,6 +213,10 @@ struct command {
     /* The keyspace event for a key that it writes. NULL means the command's name, and "" none. */
     const char *event;
     struct cmd_elements elements;
+    struct cmd_event (*choose_event)(const struct cmd_args *a); /* for EMIT_CHOSEN */
+    /* If the command may change a row that is not a key but that transactions lock, writes the
+     * row's storage key and returns true (txn_row_key). May be NULL. */
+    bool (*row_key)(const struct cmd_args *a, struct buf *out);
 };
 
 /* One section of the command table: the array of commands that one data type or source file defines

@@ -5,7 +5,6 @@
 #include "redis/acl/user.h"
 #include "redis/command/key_spec.h"
 #include "redis/encoding/stream_rows.h"
-#include "features/jobs/job.h"
 #include "shard/key_layout.h"
 #include "redis/protocol/reply_parse.h"
 
@@ -394,12 +393,11 @@ static void emit_increx(struct notification *t)
     emit_each(t);
 }
 
-static void emit_job_output(struct notification *t)
+static void emit_chosen(struct notification *t)
 {
-    enum job_into type = job_published_type(t->a);
-    t->class = '$';
-    if (type == JOB_INTO_JSON) t->class = 'd', t->event = "json.set";
-    if (type == JOB_INTO_HASH) t->class = 'h', t->event = "hset";
+    struct cmd_event chosen = t->c->choose_event(t->a);
+    t->class = chosen.class;
+    t->event = chosen.name;
     emit_each(t);
 }
 
@@ -450,8 +448,8 @@ static void emit_events(const struct command *c, struct view *v, const struct cm
     case EMIT_DEFAULT: return t.class == 'h' ? emit_hash(&t) : emit_each(&t);
     case EMIT_EACH_WRITE: return emit_each(&t);
     case EMIT_TRANSFER: return emit_transfer(&t);
+    case EMIT_CHOSEN: return emit_chosen(&t);
     case EMIT_INCREX: return emit_increx(&t);
-    case EMIT_JOB_OUTPUT: return emit_job_output(&t);
     case EMIT_LMOVE: return emit_lmove(&t);
     case EMIT_MPOP: return emit_mpop(&t);
     case EMIT_RESTORE: return emit_restore(&t);
@@ -468,7 +466,7 @@ void notify_run(const struct command *c, struct view *v, const struct cmd_args *
     size_t before = out->out->size;
     buf_clear(&v->event_facts);
     c->fn(v, a, out);
-    bool for_client = !(c->flags & CMD_INTERNAL) || c->fn == job_publish;
+    bool for_client = !(c->flags & CMD_INTERNAL) || c->traits & CMD_WRITES_KEYS;
     bool emits = v->event_facts.size && !v->missed && !v->refused && for_client;
     if (emits && !reply_is_error(bytes_of(out->out->data + before, out->out->size - before)))
         emit_events(c, v, a);

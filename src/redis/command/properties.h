@@ -45,6 +45,12 @@ enum cmd_trait {
     CMD_DELIVERS = 1 << 23,
     /* Its reply needs those of the other nodes. If there are any, it is like CMD_AFTER_COMMIT. */
     CMD_ASKS_ALL_NODES = 1 << 24,
+
+    /* For internal commands. Test these in the row itself, which is faster than command_has. */
+    CMD_LONG_READ = 1 << 25,   /* like a client's read, it may move to another thread */
+    CMD_WRITES_KEYS = 1 << 26, /* like MSET, it may move to another thread, and causes events */
+    /* After it, the leader keeps no reply that is not in the log (leader_receipts_forget). */
+    CMD_FORGETS_REPLIES = 1 << 27,
 };
 
 /* The key specifications (key_spec.h). By default, a command reads its keys, or reads and changes
@@ -95,14 +101,20 @@ enum cmd_emit {
     EMIT_DEFAULT,
     EMIT_EACH_WRITE, /* a key that is named twice has two events */
     EMIT_TRANSFER,   /* the events end in _from and _to */
+    EMIT_CHOSEN,     /* the row's `choose_event` names the event of each key */
     EMIT_INCREX,
-    EMIT_JOB_OUTPUT,
     EMIT_LMOVE,
     EMIT_MPOP,
     EMIT_RESTORE,
     EMIT_SMOVE,
     EMIT_SORT,
     EMIT_ZADD,
+};
+
+/* A keyspace event, and the letter of its class in notify-keyspace-events. */
+struct cmd_event {
+    char class;
+    const char *name;
 };
 
 /* The keys whose absence causes the event "keymiss". By default, these are all keys of a read-only

@@ -4,7 +4,6 @@
 #include "paxos/msg.h"
 #include "base/array.h"
 #include "base/assert.h"
-#include "features/jobs/job_rows.h"
 #include "redis/internal/cluster_map_rows.h"
 #include "redis/internal/participant.h"
 #include "redis/command/follow.h"
@@ -421,6 +420,13 @@ static void snapshot_list(struct view *v, struct reply *out)
     buf_deinit(&l.expired);
 }
 
+static bool is_orphan(struct view *v, const struct db_snapshot_meta *s)
+{
+    EXTENSION_FOR_EACH (snapshot_owners, owner)
+        if (owner->has_abandoned(v, s)) return true;
+    return false;
+}
+
 static void snapshot_orphans(struct view *v, struct reply *out)
 {
     struct listing l;
@@ -429,9 +435,7 @@ static void snapshot_orphans(struct view *v, struct reply *out)
         struct reader r = reader_of(buf_bytes(&l.rows));
         struct db_snapshot_meta s;
         while (reader_remaining(&r))
-            if (db_snapshot_meta_get(reader_blob(&r), &s) && s.job &&
-                !job_uses_snapshot(v, s.job, s.id))
-                buf_u64(&cuts, s.id);
+            if (db_snapshot_meta_get(reader_blob(&r), &s) && is_orphan(v, &s)) buf_u64(&cuts, s.id);
         if (!v->missed) reply_bulk(out, buf_bytes(&cuts));
     }
     buf_deinit(&l.rows);

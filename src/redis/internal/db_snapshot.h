@@ -209,4 +209,12 @@ struct dump_part;
 enum db_snapshot_read_result db_snapshot_read_part(struct view *v, struct bytes key,
                                                    struct dump_part *part, struct buf *out);
 
+/* A feature that creates snapshots for its own work, for SNAPSHOT-READ ORPHANS. */
+struct snapshot_owner {
+    /* Returns true if the snapshot is the feature's, and will never be used again. The view is that
+     * of group 0. The result is ignored after a cache miss. */
+    bool (*has_abandoned)(struct view *v, const struct db_snapshot_meta *s);
+};
+EXTENSION_LIST(snapshot_owners, struct snapshot_owner);
+
 #endif

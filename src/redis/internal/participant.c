@@ -4,7 +4,6 @@
 #include "redis/internal/staged_copy.h"
 #include "base/array.h"
 #include "base/assert.h"
-#include "features/jobs/job.h"
 #include "redis/command/database.h"
 #include "redis/command/follow.h"
 #include "redis/command/multi.h"
@@ -781,7 +780,7 @@ static void check_key(void *ctx, struct lock_item item)
 bool txn_row_key(const struct colocation *rules, const struct command *c, const struct cmd_args *a,
                  struct buf *out)
 {
-    return idempotency_row_key(rules, c, a, out) || job_row_key(c, a, out);
+    return idempotency_row_key(rules, c, a, out) || (c->row_key && c->row_key(a, out));
 }
 
 static bool row_is_locked(const struct colocation *rules, const struct lock_table *l,

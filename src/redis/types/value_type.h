@@ -8,7 +8,7 @@
 #define SYNOD_REDIS_TYPES_VALUE_TYPE_H
 
 #include "base/extension.h"
-#include "features/jobs/records.h"
+#include "redis/types/record_type.h"
 #include "redis/encoding/object.h"
 
 /* The meaning of a value's *items*, the byte strings that represent it in snapshots and jobs. */
