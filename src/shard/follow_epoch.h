@@ -15,6 +15,19 @@
  * (src/features/backup/standby/README.md#lost-steps). */
 #define FOLLOW_UNCHECKED (1u << 15)
 
+/* No group allocates an object id from here on (SHARD_OBJID_POSITION_MAX). A standby gives these
+ * ids to the new objects of transactions in doubt. */
+#define STANDBY_OBJID_MIN ((1ull << 63) - (1ull << 55))
+
+/* These bits of a follow epoch with FOLLOW_STANDBY count the steps that have locked the group. */
+#define STANDBY_STEP_BITS 0x3fff0000u
+
+/* Returns the follow epoch without the count of steps and without FOLLOW_UNCHECKED. */
+static inline uint32_t standby_plain_epoch(uint32_t epoch)
+{
+    return epoch & FOLLOW_STANDBY ? epoch & ~(STANDBY_STEP_BITS | FOLLOW_UNCHECKED) : epoch;
+}
+
 static inline bool follow_is_unchecked(uint32_t epoch)
 {
     return epoch & FOLLOW_STANDBY && epoch & FOLLOW_UNCHECKED;

@@ -168,6 +168,16 @@ static inline bool keys_is_system(struct bytes engine_key)
     return engine_key.size >= KEYS_SYSTEM_HEAD && be16_get(engine_key.data) == 0 &&
            engine_key.data[2] == KEYS_SYSTEM;
 }
+/* Returns true if a restore needs the row whichever slots it stores: a transaction record, the
+ * cluster map, the state of a standby, or the catalog of search indexes. */
+static inline bool keys_is_shared(struct bytes key)
+{
+    if (key.size < KEYS_SYSTEM_HEAD) return false;
+    uint8_t kind = key.data[2];
+    return kind == KEYS_TXN ||
+           (be16_get(key.data) == 0 &&
+            (kind == KEYS_SYSTEM || kind == KEYS_FOLLOW || kind == KEYS_INDEX_CATALOG));
+}
 static inline struct bytes keys_suffix(struct bytes engine_key, size_t head)
 {
     return (struct bytes){engine_key.data + head, engine_key.size - head};

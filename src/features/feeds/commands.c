@@ -17,7 +17,7 @@
 #include "features/feeds/sink.h"
 #include "redis/internal/participant.h"
 #include "redis/internal/cluster_map_rows.h"
-#include "features/backup/standby/role.h"
+#include "redis/command/follow.h"
 
 #define SCAN_KEYS_MAX  1000         /* visited by one FEED-SCAN */
 #define SCAN_BYTES_MAX (256u << 10) /* of its events */
@@ -73,7 +73,7 @@ static void feed_create(struct view *v, const struct cmd_args *a, struct reply *
     struct edit e;
     struct feed feed;
     if (!feed_parse(a, 2, v->databases, &feed, out) || !edit_begin(&e, v, out)) return;
-    if (!role_admits_map_change(v, out)) return;
+    if (!follow_admits_map_change(v, out)) return;
     const struct feed *old = feed_catalog_find_name(&e.catalog, feed.name);
     if (old && old->state != FEED_DROPPING && !feed_has_same_options(old, &feed))
         return reply_error(out, "ERR a feed with this name has other options; drop it first, or "

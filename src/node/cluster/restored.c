@@ -7,14 +7,12 @@
  *   0xffff 'p'  the inventory: an applied record (shard/metadata.h) for all slots as a blob, then
  *               objid_base:8 and the hash of the rows:8 for each group of the layout */
 #include "node/cluster/restored.h"
-#include "features/backup/archive/archive.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "node/cluster/cluster.h"
 #include "node/core/settings.h"
 #include "redis/command/follow.h"
 #include "redis/encoding/object.h"
-#include "features/backup/standby/state.h"
 #include "redis/index/catalog_row.h"
 #include "ring/upgrade.h"
 #include "shard/key_layout.h"
@@ -134,10 +132,9 @@ static bool survey_row(struct survey *s, struct bytes key, struct bytes value)
     uint8_t kind = key.data[2];
     if (keys_is_system(key)) survey_system_row(s, key, value);
     if (kind == KEYS_JOB) return true;
-    s->is_standby |= standby_row_of(key) == STANDBY_ROW_STATE;
+    s->is_standby |= kind == KEYS_FOLLOW && key.data[3] == FOLLOW_ROW_STANDBY;
     while (s->layout && be16_get(key.data) >= s->layout->group[s->at].slot_hi) s->at++;
-    uint64_t *hash =
-        !s->layout || archive_row_is_shared(key) ? &s->fingerprint : &s->group[s->at].hash;
+    uint64_t *hash = !s->layout || keys_is_shared(key) ? &s->fingerprint : &s->group[s->at].hash;
     *hash = hash64(value, hash64(key, *hash));
     if (keys_is_meta(key)) return survey_key(s, key, value);
     if (kind == KEYS_SUB && key.size >= KEYS_SUB_HEAD) survey_objid(s, be64_get(key.data + 3));

@@ -8,7 +8,6 @@
  * The progress of a command is kept in its request, whose `reply` holds the first error. */
 #include "node/frontend/server_commands.h"
 #include "base/mem.h"
-#include "features/backup/standby/state.h"
 
 #define ATTEMPTS_MAX  3
 #define STEP_TIME_MIN (1000 * MS) /* otherwise, the steps share the deadline of the command */

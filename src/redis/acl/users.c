@@ -1,7 +1,7 @@
 #include "redis/acl/users.h"
 #include "base/mem.h"
 #include "redis/internal/cluster_map_rows.h"
-#include "features/backup/standby/role.h"
+#include "redis/command/follow.h"
 
 #define FAIL(...) (buf_printf(error, __VA_ARGS__), false)
 
@@ -205,7 +205,7 @@ void map_users(struct view *v, const struct cmd_args *a, struct reply *out)
     uint32_t removed;
     if (!map_change_begin(&c, v, out)) return;
     if (a->count < 5) return reply_error(out, ERR_SYNTAX);
-    if (!arg_is(a, 4, "keep") && !role_admits_map_change(v, out)) return;
+    if (!arg_is(a, 4, "keep") && !follow_admits_map_change(v, out)) return;
     if (!map_change_users(&c, a, &removed)) return;
     map_change_end_with_epoch(&c);
     arg_is(a, 4, "del") ? reply_i64(out, removed) : reply_ok(out);

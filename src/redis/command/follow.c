@@ -5,7 +5,6 @@
 #include "base/hash.h"
 #include "redis/command/tables.h"
 #include "redis/encoding/stream_rows.h"
-#include "features/backup/standby/state.h"
 #include "shard/key_layout.h"
 
 #define ERR_BAD                                                                                    \
@@ -276,12 +275,28 @@ static void delete_sources(struct view *v)
     buf_deinit(&l.rows);
 }
 
+/* The view must have slot 0. The result is false after a cache miss. */
+static bool is_standby(struct view *v)
+{
+    SCOPED_BUF key = {0};
+    struct bytes state;
+    keys_kind(&key, 0, KEYS_FOLLOW);
+    buf_u8(&key, FOLLOW_ROW_STANDBY);
+    return view_get(v, buf_bytes(&key), &state) == VIEW_FOUND && (state.size < 2 || state.data[1]);
+}
+
+/* The groups' epoch would be too late, because changes of the cluster map ignore locks. */
+bool follow_admits_map_change(struct view *v, struct reply *out)
+{
+    if (!is_standby(v)) return !v->missed;
+    reply_fail(out, FAILURE_STANDBY);
+    return false;
+}
+
 /* Returns false if the command must return, because a standby owns the mode. */
 static bool check_not_standby(struct view *v, struct reply *out)
 {
-    struct standby_state state;
-    if (!standby_state_read(v, &state, out)) return false;
-    if (state.phase == STANDBY_NONE) return true;
+    if (!is_standby(v)) return !v->missed;
     reply_error(out, "ERR this cluster is a standby, so no migration can use it; promote it first");
     return false;
 }

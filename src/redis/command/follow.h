@@ -15,6 +15,7 @@
  * Group 0 chooses new epochs, and stores these rows under the prefix 0:2 KEYS_FOLLOW:
  *
  *   'e'       epoch:4, the last epoch that all groups were known to have
+ *   'S'       the state of a standby. Its second byte is 0 while the cluster is an ordinary one.
  *   's' name  a source of the migration: its checkpoint (blob) and its note (blob)
  *
  * A source's row is protected by the lock of one of FOLLOW_LOCKS key names in slot 0. These keys
@@ -35,6 +36,8 @@
 
 #include "redis/command/command.h"
 #include "shard/follow_epoch.h"
+
+#define FOLLOW_ROW_STANDBY 'S'
 
 #define FOLLOW_LOCKS       16
 #define FOLLOW_SOURCES_MAX 256
@@ -93,6 +96,10 @@ static inline bool follow_admits(struct view *v, const struct command *c, const 
 /* Call after a request has been evaluated. Refuses the view if it has writes that the mode forbids,
  * such as those that another thread computed before the mode began. */
 void follow_check_writes(struct view *v, const struct command *c, const struct cmd_args *a);
+
+/* Call it before a client changes users, parameters or feeds in group 0, which a standby takes from
+ * its primary. Returns false after a cache miss or an error reply. */
+bool follow_admits_map_change(struct view *v, struct reply *out);
 
 /* Writes the error for one of the mode's refusals (enum view_refusal). Returns false for another.
  */

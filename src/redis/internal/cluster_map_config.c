@@ -2,8 +2,8 @@
  * client's node has validated the names and values (node/frontend/config.c). */
 #include "redis/acl/users.h"
 #include "redis/internal/cluster_map_rows.h"
-#include "features/backup/standby/role.h"
 #include "ring/parameters.h"
+#include "redis/command/follow.h"
 
 /* Changes the password of the default user, if the command has the arguments for that. Returns
  * false, having written nothing, after an error reply or if a row must first be loaded. */
@@ -32,7 +32,7 @@ void map_config(struct view *v, const struct cmd_args *a, struct reply *out)
     if (!map_change_begin(&c, v, out)) return;
     if ((a->count != 5 && a->count != 7) || a->v[3].size + a->v[4].size > PARAMETERS_BYTES_MAX)
         return reply_error(out, ERR_SYNTAX);
-    if (!is_about_nodes(a) && !role_admits_map_change(v, out)) return;
+    if (!is_about_nodes(a) && !follow_admits_map_change(v, out)) return;
     enum row_found found = map_get_row(v, RING_ROW_PARAMETERS, 0, &row);
     if (found == ROW_MISS) return;
     struct buf list = buf_copy(found == ROW_FOUND ? row.parameters.list : BYTES(""));

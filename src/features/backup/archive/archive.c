@@ -110,15 +110,6 @@ enum archive_result archive_list(const struct archive *a, const char *folder, ui
 
 /* ---- pieces ---- */
 
-bool archive_row_is_shared(struct bytes key)
-{
-    if (key.size < KEYS_SYSTEM_HEAD) return false;
-    uint8_t kind = key.data[2];
-    return kind == KEYS_TXN ||
-           (be16_get(key.data) == 0 &&
-            (kind == KEYS_SYSTEM || kind == KEYS_FOLLOW || kind == KEYS_INDEX_CATALOG));
-}
-
 static bool piece_is_valid(const struct piece *p)
 {
     if (p->slot_lo >= p->slot_hi || p->slot_hi > ARCHIVE_SLOTS) return false;

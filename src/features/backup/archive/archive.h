@@ -85,14 +85,10 @@ struct piece {
     uint32_t part;       /* 0, 1, 2, ... in key order */
     bool last;
     /* The writer sets these, so that a restore of some slots can skip the other parts: the slots
-     * [rows_lo, rows_hi) that the part's rows span, and whether one is archive_row_is_shared. */
+     * [rows_lo, rows_hi) that the part's rows span, and whether one is keys_is_shared. */
     uint16_t rows_lo, rows_hi;
     bool has_shared_rows;
 };
-
-/* Returns true if a restore needs the row whichever slots it stores: a transaction record, the
- * cluster map, the state of a standby, or the catalog of search indexes. */
-bool archive_row_is_shared(struct bytes key);
 
 /* The description of a data object. If no piece has a record, nothing is stored, and `size` is 0.
  * An idle cluster therefore uploads only indexes. {0} is valid and empty. */

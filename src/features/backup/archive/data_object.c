@@ -9,6 +9,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "crypto/master_keys.h"
+#include "shard/key_layout.h"
 
 #include <inttypes.h>
 #include <zstd.h>
@@ -196,7 +197,7 @@ void data_writer_row(struct data_writer *w, struct bytes key, struct bytes value
     buf_append_bytes(&w->last_key, key);
     if (!w->piece.records) w->piece.rows_lo = be16_get(key.data);
     w->piece.rows_hi = be16_get(key.data) + 1;
-    w->piece.has_shared_rows |= archive_row_is_shared(key);
+    w->piece.has_shared_rows |= keys_is_shared(key);
     buf_blob(&w->frame, key);
     buf_blob(&w->frame, value);
     end_record(w);
@@ -398,7 +399,7 @@ static bool decode_entry(struct data_reader *r, const struct piece *p, struct da
 static bool row_is_described(const struct piece *p, struct bytes key)
 {
     return be16_get(key.data) >= p->rows_lo && be16_get(key.data) < p->rows_hi &&
-           (p->has_shared_rows || !archive_row_is_shared(key));
+           (p->has_shared_rows || !keys_is_shared(key));
 }
 
 static bool decode_row(struct data_reader *r, const struct piece *p, struct data_record *record)

@@ -97,7 +97,7 @@ static bool is_kept(const struct replay *r, struct bytes key)
     uint8_t kind = key.data[2];
     if (!o->is_raw && (kind == KEYS_FOLLOW || kind == KEYS_INDEX_CATALOG || kind == KEYS_INDEX))
         return false;
-    if (!r->stores[be16_get(key.data)] && !archive_row_is_shared(key)) return false;
+    if (!r->stores[be16_get(key.data)] && !keys_is_shared(key)) return false;
     return o->engine && (!o->keep || o->keep(o->ctx, key));
 }
 

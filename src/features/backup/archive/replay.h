@@ -70,7 +70,7 @@ struct replay_options {
      * object_store/target.h. */
     const char *standby_source, *standby_endpoint;
     /* If not NULL, only the groups that this layout gives to `node` are stored, and the rows of
-     * slot 0 that are archive_row_is_shared. Other groups' parts of bases are not downloaded. */
+     * slot 0 that are keys_is_shared. Other groups' parts of bases are not downloaded. */
     const struct initial_layout *layout;
     uint16_t node;
     const bool *slots; /* If not NULL, likewise selects single slots. It has SLOT_COUNT elements. */

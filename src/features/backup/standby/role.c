@@ -142,16 +142,6 @@ struct role_backup role_peer(const struct role_rows *r)
     return b;
 }
 
-/* The groups' epoch would be too late, because changes of the cluster map ignore locks. */
-bool role_admits_map_change(struct view *v, struct reply *out)
-{
-    struct standby_state s;
-    if (!standby_state_read(v, &s, out)) return false;
-    if (s.phase == STANDBY_NONE) return true;
-    reply_fail(out, FAILURE_STANDBY);
-    return false;
-}
-
 /* ---- changes; each function returns false after a cache miss or an error reply ---- */
 
 struct change {

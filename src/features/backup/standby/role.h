@@ -87,10 +87,6 @@ struct role_backup role_peer(const struct role_rows *r);
 /* Parses the arguments of YIELD. */
 bool role_parse_backup(const struct bytes arg[3], struct role_backup *b);
 
-/* Call it before a client changes users, parameters or feeds in group 0. Returns false after a
- * cache miss or an error reply. */
-bool role_admits_map_change(struct view *v, struct reply *out);
-
 /* These functions implement the internal commands. */
 void role_get(struct view *v, const struct cmd_args *a, struct reply *out);
 void role_set(struct view *v, const struct cmd_args *a, struct reply *out);

@@ -34,11 +34,6 @@ uint8_t standby_row_of(struct bytes key)
     return key.size >= STANDBY_ROW_HEAD && key.data[2] == KEYS_FOLLOW ? key.data[3] : 0;
 }
 
-uint32_t standby_plain_epoch(uint32_t epoch)
-{
-    return epoch & FOLLOW_STANDBY ? epoch & ~(STANDBY_STEP_BITS | FOLLOW_UNCHECKED) : epoch;
-}
-
 int64_t standby_state_fresh_ms(const struct standby_state *s)
 {
     return s->phase == STANDBY_FOLLOWING ? s->fresh_ms : s->phase == STANDBY_PAUSED ? s->own_ms : 0;
@@ -57,7 +52,7 @@ void standby_state_encode(const struct standby_state *s, struct buf *out)
                                 s->reserved_next,
                                 (uint64_t)s->fresh_ms_max};
     buf_u8(out, STATE_VERSION);
-    buf_u8(out, s->phase);
+    buf_u8(out, s->phase); /* follow.c reads this byte */
     buf_u8(out, s->loading);
     buf_u8(out, (uint8_t)(s->end_requested | s->had_lost_steps << 1 | s->reloading << 2));
     for (size_t i = 0; i < COUNT_OF(numbers); i++) buf_u64(out, numbers[i]);

@@ -34,22 +34,15 @@
 #ifndef SYNOD_FEATURES_BACKUP_STANDBY_STATE_H
 #define SYNOD_FEATURES_BACKUP_STANDBY_STATE_H
 
-#include "redis/command/command.h"
+#include "redis/command/follow.h"
 
 #define STANDBY_SOURCE_MAX   1024 /* bytes, with the NUL */
 #define STANDBY_ENDPOINT_MAX 256
 
-/* No group allocates an object id from here on (SHARD_OBJID_POSITION_MAX). A standby gives these
- * ids to the new objects of transactions in doubt. */
-#define STANDBY_OBJID_MIN ((1ull << 63) - (1ull << 55))
-
-/* These bits of a follow epoch with FOLLOW_STANDBY count the steps that have locked the group. */
-#define STANDBY_STEP_BITS 0x3fff0000u
-
 enum standby_row {
     STANDBY_ROW_PART = 'B',
     STANDBY_ROW_MAP = 'M',
-    STANDBY_ROW_STATE = 'S',
+    STANDBY_ROW_STATE = FOLLOW_ROW_STANDBY,
     STANDBY_ROW_TXN = 'T',
 };
 #define STANDBY_ROW_HEAD 4 /* bytes of a key up to and including its enum standby_row */
@@ -98,9 +91,6 @@ static inline bool standby_has_lost_steps(const struct standby_state *s)
 {
     return s->phase == STANDBY_FOLLOWING && !s->point_ms;
 }
-
-/* Returns the follow epoch without the count of steps and without FOLLOW_UNCHECKED. */
-uint32_t standby_plain_epoch(uint32_t epoch);
 
 void standby_state_encode(const struct standby_state *s, struct buf *out);
 /* Empty bytes decode as {0}. Returns false if the input is malformed. */

@@ -110,7 +110,7 @@ static bool is_own_row(void *ctx, struct bytes key, struct bytes value)
     uint32_t group = 0;
     (void)value;
     while (be16_get(key.data) >= n->layout->group[group].slot_hi) group++;
-    return initial_layout_holds(n->layout, group, n->id) || archive_row_is_shared(key);
+    return initial_layout_holds(n->layout, group, n->id) || keys_is_shared(key);
 }
 
 static void expect_only_own_rows(struct fixture *t)
