@@ -1,7 +1,5 @@
 #include "worker/fork_server.h"
 #include "base/mem.h"
-#include "features/jobs/task/spill_file.h"
-#include "features/jobs/task/worker.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -16,9 +14,10 @@
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
+#include <time.h>
 #include <unistd.h>
 
-enum { CONTROL_FD = 3, TIMEOUT_S = 10 };
+enum { CONTROL_FD = 3, TIMEOUT_S = 10, NAME_BYTES = 16 };
 
 struct fork_server {
     const char *program;
@@ -27,8 +26,8 @@ struct fork_server {
     int fd;
 };
 
-/* Control-message buffer of a spawn request. The request is one byte with the descriptors attached.
- * The reply is the worker's pid or a negative errno. */
+/* Control-message buffer of a spawn request. The request is the name of a kind of worker, with the
+ * descriptors attached. The reply is the worker's pid or a negative errno. */
 union control {
     char space[CMSG_SPACE(2 * sizeof(int))];
     struct cmsghdr align;
@@ -109,10 +108,11 @@ static int server_start(struct fork_server *n)
 
 /* Sends a spawn request. Returns the pid, a negative errno, or 0 if the server has died or timed
  * out. */
-static pid_t request_spawn(struct fork_server *n, int socket_fd, int spill_fd)
+static pid_t request_spawn(struct fork_server *n, const char *kind, int socket_fd, int spill_fd)
 {
     union control control = {{0}};
-    struct iovec one = {.iov_base = "b", .iov_len = 1};
+    char name[NAME_BYTES] = "";
+    struct iovec one = {.iov_base = name, .iov_len = sizeof name};
     size_t size = (spill_fd >= 0 ? 2 : 1) * sizeof(int);
     struct msghdr message = {.msg_iov = &one,
                              .msg_iovlen = 1,
@@ -123,21 +123,22 @@ static pid_t request_spawn(struct fork_server *n, int socket_fd, int spill_fd)
     *head = (struct cmsghdr){
         .cmsg_level = SOL_SOCKET, .cmsg_type = SCM_RIGHTS, .cmsg_len = CMSG_LEN(size)};
     memcpy(CMSG_DATA(head), (int[]){socket_fd, spill_fd}, size);
-    if (sendmsg(n->fd, &message, MSG_NOSIGNAL) != 1) return 0;
+    (void)snprintf(name, sizeof name, "%s", kind);
+    if (sendmsg(n->fd, &message, MSG_NOSIGNAL) != sizeof name) return 0;
     ssize_t got;
     while ((got = recv(n->fd, &pid, sizeof pid, MSG_WAITALL)) < 0 && errno == EINTR) continue;
     return got == sizeof pid ? pid : 0;
 }
 
-pid_t fork_server_spawn(struct fork_server *n, int socket_fd, int spill_fd, char *error,
-                        size_t error_size)
+pid_t fork_server_spawn(struct fork_server *n, const struct worker_kind *kind, int socket_fd,
+                        int spill_fd, char *error, size_t error_size)
 {
     pid_t pid = 0;
     int bad = 0;
     pthread_mutex_lock(&n->mutex);
     for (int attempt = 0; attempt < 2 && pid == 0 && !bad; attempt++) {
         bad = server_start(n);
-        if (!bad) pid = request_spawn(n, socket_fd, spill_fd);
+        if (!bad) pid = request_spawn(n, kind->name, socket_fd, spill_fd);
         if (!bad && pid == 0) server_stop(n);
     }
     pthread_mutex_unlock(&n->mutex);
@@ -155,6 +156,7 @@ pid_t fork_server_spawn(struct fork_server *n, int socket_fd, int spill_fd, char
 /* ---- server process ---- */
 
 struct spawn_request {
+    char kind[NAME_BYTES];
     int fd[2]; /* The socket and the spill file; -1 if absent. */
 };
 
@@ -162,15 +164,14 @@ struct spawn_request {
 static bool receive(struct spawn_request *b)
 {
     union control control;
-    char byte;
-    struct iovec one = {.iov_base = &byte, .iov_len = 1};
+    struct iovec one = {.iov_base = b->kind, .iov_len = sizeof b->kind};
     struct msghdr message = {.msg_iov = &one,
                              .msg_iovlen = 1,
                              .msg_control = control.space,
                              .msg_controllen = sizeof control.space};
     ssize_t got;
     while ((got = recvmsg(CONTROL_FD, &message, MSG_CMSG_CLOEXEC)) < 0 && errno == EINTR) continue;
-    struct cmsghdr *head = got == 1 ? CMSG_FIRSTHDR(&message) : NULL;
+    struct cmsghdr *head = got == sizeof b->kind ? CMSG_FIRSTHDR(&message) : NULL;
     if (!head || head->cmsg_type != SCM_RIGHTS) return false;
     b->fd[0] = b->fd[1] = -1;
     memcpy(b->fd, CMSG_DATA(head), head->cmsg_len - CMSG_LEN(0));
@@ -187,8 +188,14 @@ static int run_worker(const struct spawn_request *b)
         (void)close(WORKER_SPILL_FD);
     else if (dup2(spill_fd, WORKER_SPILL_FD) < 0)
         return 1;
+    (void)close_range(WORKER_SPILL_FD + 1, ~0u, 0);
     (void)prctl(PR_SET_NAME, "job-worker");
-    return worker_main();
+    /* Otherwise the C library would open a time zone file, which the sandbox forbids. */
+    (void)setenv("TZ", "UTC0", 1);
+    tzset();
+    EXTENSION_FOR_EACH (worker_kinds, kind)
+        if (strncmp(kind->name, b->kind, sizeof b->kind) == 0) return kind->run();
+    return 1;
 }
 
 /* Forks the worker from an intermediate child that exits at once, so that the worker is reparented
@@ -217,7 +224,8 @@ int fork_server_main(void)
     volatile int32_t *pid =
         mmap(NULL, sizeof *pid, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     if (pid == MAP_FAILED) return 1;
-    spill_file_prepare();
+    EXTENSION_FOR_EACH (worker_kinds, kind)
+        if (kind->prepare) kind->prepare();
     while (receive(&b)) {
         int32_t result = double_fork(&b, pid);
         for (int i = 0; i < 2; i++)

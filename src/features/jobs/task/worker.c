@@ -63,7 +63,8 @@ struct worker *worker_spawn(const struct worker_options *o, const struct job_spe
     }
     struct worker *w = mem_zalloc(sizeof *w);
     (void)fcntl(pair[0], F_SETFL, O_NONBLOCK);
-    w->pid = fork_server_spawn(o->fork_server, pair[1], o->spill_fd, error, WORKER_ERROR_MAX);
+    w->pid = fork_server_spawn(o->fork_server, &task_worker, pair[1], o->spill_fd, error,
+                               WORKER_ERROR_MAX);
     (void)close(pair[1]);
     if (w->pid < 0) {
         (void)close(pair[0]);

@@ -7,8 +7,6 @@
  * - INPUT: the next bytes of the input stream, split at any point. These are records (records.h)
  *   for a map and pairs (task_value.h) for a reduce.
  * - END: there is no more input.
- * - RESTORE: now_ms:8 and a DUMP payload to parse, instead of a task (restore_worker.h). The worker
- *   replies with OUT or ERROR and then accepts another RESTORE.
  *
  * The worker sends:
  * - OUT: a partition (varint), then complete pairs.
@@ -20,7 +18,7 @@
  * - ERROR, as the last frame: one line of text.
  *
  * The worker inherits the socket as WORKER_FD and a spill file, opened by the parent, as
- * WORKER_SPILL_FD. It closes all other descriptors and enters the sandbox (worker_sandbox.h).
+ * WORKER_SPILL_FD. It enters the sandbox (worker_sandbox.h).
  * RLIMIT_AS bounds its memory and RLIMIT_CPU its CPU time. RLIMIT_FSIZE and the job's SPILL limit
  * bound the spill file.
  *
@@ -32,9 +30,8 @@
 #include "base/buf.h"
 #include "features/jobs/spec.h"
 #include "features/jobs/task/task_run.h"
+#include "worker/fork_server.h"
 
-#define WORKER_FD        3
-#define WORKER_SPILL_FD  4
 #define WORKER_FRAME_MAX TASK_INPUT_MAX
 #define WORKER_INPUT_MAX (256u << 10) /* Maximum payload of one INPUT frame, in bytes. */
 #define WORKER_ERROR_MAX TASK_ERROR_MAX
@@ -49,16 +46,14 @@ enum worker_frame {
     WORKER_PROGRESS,
     WORKER_DONE,
     WORKER_ERROR,
-    WORKER_RESTORE,
     WORKER_LOG
 };
 
-/* Entry point of the worker process; never returns. The process exits with status 0 if it completed
+/* The code of the worker process. The process exits with status 0 if it completed
  * the task or reported an error to the parent. */
-int worker_main(void);
+extern const struct worker_kind task_worker;
 
 struct worker;
-struct fork_server; /* Defined in worker/fork_server.h. */
 
 struct worker_options {
     struct fork_server *fork_server; /* The fork server that creates the worker process. */

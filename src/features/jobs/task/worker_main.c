@@ -1,11 +1,9 @@
 /* The worker process: runs one task attempt, from the START frame to DONE or ERROR. */
 #include "features/jobs/task/task_run.h"
-#include "worker/restore_worker.h"
 #include "features/jobs/task/spill_file.h"
 #include "features/jobs/task/worker.h"
 #include "worker/worker_sandbox.h"
 #include "base/mem.h"
-#include "rdb/read.h"
 
 #include <errno.h>
 #include <sched.h>
@@ -17,7 +15,6 @@
 #include <time.h>
 #include <unistd.h>
 #include <signal.h>
-#include <linux/close_range.h>
 
 enum { READ_BYTES = 64 << 10 };
 
@@ -32,7 +29,6 @@ struct work {
     /* Set while a frame is being sent, so that the heartbeat does not interleave with it. */
     volatile sig_atomic_t writing;
     bool failed, ended;
-    bool restore_mode; /* The process parses RESTORE payloads instead of running a task. */
 };
 
 static void write_all(const void *data, size_t size)
@@ -199,39 +195,9 @@ static bool begin(struct work *w, struct bytes payload)
     return !task_run_error(w->run) || failed(w);
 }
 
-/* Parses one RESTORE payload. This mode sends no heartbeats, because each payload takes little
- * time. */
-static bool read_dump(struct work *w, struct bytes payload)
-{
-    static const struct worker_limits limits = {.memory = 1u << 30, .cpu_ms = 600 * 1000};
-    const char *step;
-    SCOPED_BUF commands = {0};
-    char error[RDB_ERROR_MAX] = "the payload's version or checksum is wrong";
-    if (!w->restore_mode) {
-        (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
-        if (!worker_sandbox(&limits, &step))
-            return fail(w,
-                        "the worker cannot enter its sandbox (%s: %s); allow seccomp and setrlimit "
-                        "for the node",
-                        step, strerror(errno));
-        w->restore_mode = true;
-    }
-    struct reader r = reader_of(payload);
-    struct rdb_options options = {.now_ms = (int64_t)reader_u64(&r)};
-    options.exact_streams = reader_u8(&r);
-    struct bytes dump = reader_take(&r, reader_remaining(&r));
-    if (rdb_payload_check(dump) &&
-        rdb_payload_commands(dump, options, RESTORE_WORKER_OUTPUT_MAX, &commands, error))
-        frame_send(w, WORKER_OUT, buf_bytes(&commands));
-    else
-        frame_send(w, WORKER_ERROR, bytes_str(error));
-    return true;
-}
-
 static bool on_frame(struct work *w, uint8_t type, struct bytes payload)
 {
     bool begun = w->run != NULL;
-    if (type == WORKER_RESTORE && !begun) return read_dump(w, payload);
     if (type == WORKER_START && !begun) return begin(w, payload);
     if (type == WORKER_INPUT && begun) return task_run_feed(w->run, payload) || failed(w);
     if (type == WORKER_END && begun) return finish(w);
@@ -266,18 +232,12 @@ static bool receive(struct work *w)
     return true;
 }
 
-static void close_others(int spill_fd)
-{
-    (void)close_range((unsigned)(spill_fd < 0 ? WORKER_FD : WORKER_SPILL_FD) + 1, ~0u, 0);
-}
-
-int worker_main(void)
+static int worker_main(void)
 {
     struct work w = {.spill_fd = lseek(WORKER_SPILL_FD, 0, SEEK_CUR) < 0 ? -1 : WORKER_SPILL_FD};
-    close_others(w.spill_fd);
-    /* Otherwise the C library would open a time zone file, which the sandbox forbids. */
-    (void)setenv("TZ", "UTC0", 1);
-    tzset();
     while (frames(&w) && receive(&w)) continue;
-    _exit(w.ended || w.failed ? 0 : 1);
+    return w.ended || w.failed ? 0 : 1;
 }
+
+const struct worker_kind task_worker = {"task", spill_file_prepare, worker_main};
+EXTENSION_ADD(worker_kinds, task_worker);

@@ -830,7 +830,7 @@ TEST(a_worker_sends_nothing_before_its_first_request)
     int pair[2];
     struct fork_server *n = fork_server_new(getenv("JOB_WORKER"));
     assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair), 0);
-    pid_t pid = fork_server_spawn(n, pair[1], -1, error, sizeof error);
+    pid_t pid = fork_server_spawn(n, &task_worker, pair[1], -1, error, sizeof error);
     assert_true(pid > 0);
     assert_int_equal(poll(&(struct pollfd){.fd = pair[0], .events = POLLIN}, 1, 1500), 0);
     close(pair[0]), close(pair[1]);
