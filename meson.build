@@ -91,27 +91,28 @@ subdir('src/shard')
 subdir('src/txn')
 subdir('src/json')
 subdir('src/rdb')
-subdir('src/features/jobs')
+subdir('src/worker')
 subdir('src/redis')
 subdir('src/script')
-subdir('src/features/backup')
+subdir('src/object_store')
 subdir('src/node')
 subdir('src/host')
 subdir('src/cli')
 subdir('bench')
 
-# The extensions add themselves to these lists (docs/internals/extensions.md).
+# The features and extensions add themselves to these lists (docs/internals/extensions.md).
 fs = import('fs')
-extensions = []      # their folders
+extensions = []      # the folders of ext
 node_extensions = [] # dependencies of every program that runs a node
 cli_extensions = []  # dependencies of the synod program alone
 session_extensions = [] # sources of the fuzzer of commands (tests/redis/session.h)
+subdir('src/features')
 if fs.is_dir('ext')
   subdir('ext')
 endif
 
 synod = executable('synod', cli_main,
-  dependencies: [node_extensions, cli_extensions, load_dep, cli_dep, node_dep, layers_dep, host_dep, backup_target_dep, jemalloc],
+  dependencies: [node_extensions, cli_extensions, load_dep, cli_dep, node_dep, layers_dep, host_dep, target_dep, jemalloc],
   link_args: lto_link_args, install: true)
 
 sim_extensions = []  # the extensions' parts of the simulator,
@@ -119,8 +120,10 @@ sim_modes = []       # their modes,
 sim_common_cases = [] # the events that 100 seeds must include,
 sim_runs = {}        # and their fixed seeds (tests/sim/seeds)
 subdir('tests')
-foreach name : ['backup', 'erasure', 'eviction', 'export', 'feeds', 'jobs', 'no_indexer', 'tokens']
-  subdir('src/features' / name / 'tests')
+foreach name : features
+  if fs.exists('src/features' / name / 'tests/meson.build')
+    subdir('src/features' / name / 'tests')
+  endif
 endforeach
 foreach name : extensions
   if fs.exists('ext' / name / 'tests/meson.build')

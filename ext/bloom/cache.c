@@ -6,7 +6,6 @@
 #include "base/mem.h"
 #include "node/core/feature.h"
 #include "node/core/memory_budget.h"
-#include "features/features.h"
 #include "node/report/info_fields.h"
 
 #define BLOCK_PAGES     256u

@@ -14,7 +14,7 @@
 #ifndef SYNOD_EXT_CONSOLE_CONSOLE_H
 #define SYNOD_EXT_CONSOLE_CONSOLE_H
 
-#include "features/features.h"
+#include "node/core/feature.h"
 #include "node/frontend/client_bus.h"
 #include "node/frontend/http_service.h"
 #include "node/frontend/login.h"

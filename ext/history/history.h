@@ -19,7 +19,7 @@
 #ifndef SYNOD_EXT_HISTORY_HISTORY_H
 #define SYNOD_EXT_HISTORY_HISTORY_H
 
-#include "features/features.h"
+#include "node/core/feature.h"
 #include "ext/history/history_file.h"
 #include "node/frontend/error_codes.h"
 #include "node/frontend/server_commands.h"

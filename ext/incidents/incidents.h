@@ -26,7 +26,7 @@
 #ifndef SYNOD_EXT_INCIDENTS_INCIDENTS_H
 #define SYNOD_EXT_INCIDENTS_INCIDENTS_H
 
-#include "features/features.h"
+#include "node/core/feature.h"
 #include "node/frontend/server_commands.h"
 #include "node/core/setting_table.h"
 

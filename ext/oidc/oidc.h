@@ -4,7 +4,7 @@
 
 #include "base/rate_limit.h"
 #include "ext/oidc/issuer.h"
-#include "features/features.h"
+#include "node/core/feature.h"
 
 #define OIDC_SOURCES 1024
 

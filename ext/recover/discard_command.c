@@ -8,7 +8,7 @@
 #include "base/array.h"
 #include "ext/recover/discard.h"
 #include "node/core/event_log.h"
-#include "features/features.h"
+#include "node/core/feature.h"
 #include "node/frontend/server_commands.h"
 #include "node/groups/repair.h"
 #include "node/replica/background.h"

@@ -12,7 +12,7 @@
 #ifndef SYNOD_EXT_SENTINEL_SENTINEL_H
 #define SYNOD_EXT_SENTINEL_SENTINEL_H
 
-#include "features/features.h"
+#include "node/core/feature.h"
 #include "node/core/setting_table.h"
 #include "node/frontend/server_commands.h"
 

@@ -22,9 +22,10 @@ struct subcommand {
     int (*run)(int argc, char **argv);
     enum help_section section;
     const char *help;
+    const char *before; /* the built-in subcommand that follows it; NULL: none */
 };
 
-/* The subcommands of extensions. Each follows the built-in ones of its section. */
+/* The subcommands of features and extensions. */
 EXTENSION_LIST(subcommands, struct subcommand);
 
 int cmd_server(int argc, char **argv);
@@ -38,13 +39,7 @@ int cmd_health(int argc, char **argv);
 int cmd_node(int argc, char **argv);
 int cmd_group(int argc, char **argv);
 int cmd_set(int argc, char **argv);
-int cmd_backup(int argc, char **argv);
-int cmd_erase(int argc, char **argv);
-int cmd_standby(int argc, char **argv);
-int cmd_job(int argc, char **argv);
-int cmd_export(int argc, char **argv);
 int cmd_lock(int argc, char **argv);
-int cmd_restore(int argc, char **argv);
 int cmd_key(int argc, char **argv);
 int cmd_log(int argc, char **argv);
 int cmd_explain(int argc, char **argv);

@@ -1,6 +1,7 @@
 /* The entry point of `synod COMMAND ...`, which dispatches to the subcommand. */
 #include "cli/commands.h"
 #include "base/array.h"
+#include "base/assert.h"
 #include "cli/completion.h"
 #include "cli/options.h"
 #include "worker/fork_server.h"
@@ -34,7 +35,6 @@ static const struct subcommand built_in[] = {
     {"server", cmd_server, HELP_RUN, "Run a node"},
     {"cluster", cmd_cluster, HELP_RUN, "Start, stop and disrupt a test cluster on this machine"},
 
-    {"job", cmd_job, HELP_DATA, "Run map-reduce jobs and aggregate queries inside the cluster"},
     {"lock", cmd_lock, HELP_DATA, "Run a command while holding a lock with a fencing token"},
     {"explain", cmd_explain, HELP_DATA, "Run one command and show its path through the cluster"},
 
@@ -52,14 +52,7 @@ static const struct subcommand built_in[] = {
     {"group", cmd_group, HELP_CHANGE,
      "List, move, split and merge groups, or transfer their leadership"},
 
-    {"backup", cmd_backup, HELP_PROTECT, "Create, list, verify and prune backups"},
-    {"restore", cmd_restore, HELP_PROTECT, "Restore a backup to a point in time"},
-    {"standby", cmd_standby, HELP_PROTECT, "Show the lag of a standby cluster, or promote it"},
     {"key", cmd_key, HELP_PROTECT, "Create or use a master key for encryption at rest"},
-    {"erase", cmd_erase, HELP_PROTECT, "Remove deleted data from the disks of all nodes"},
-
-    {"export", cmd_export, HELP_TRANSFER,
-     "Write a consistent copy of the database to a Redis dump (RDB) file"},
 
     {"completion", cmd_completion, HELP_HELP, "Print the completion script for bash or zsh"},
     {"version", cmd_version, HELP_HELP, "Print the version"},
@@ -70,8 +63,13 @@ static const struct subcommand built_in[] = {
 
 static const struct subcommand *subcommand_at(size_t i)
 {
-    return i < COUNT_OF(built_in) ? &built_in[i]
-                                  : EXTENSION_AT(subcommands, i - COUNT_OF(built_in));
+    for (size_t at = 0;; at++) {
+        const char *next = at < COUNT_OF(built_in) ? built_in[at].name : "";
+        EXTENSION_FOR_EACH (subcommands, added)
+            if (strcmp(added->before ? added->before : "", next) == 0 && i-- == 0) return added;
+        ASSERT(at < COUNT_OF(built_in));
+        if (i-- == 0) return &built_in[at];
+    }
 }
 
 static const struct option no_options[] = {{0}};

@@ -1,8 +1,7 @@
 # The code that does not run a node. synod, synod-sim and the tests link it.
 cli_sources = files(
   'admin/diagram.c', 'admin/status.c', 'admin/status_erasure.c', 'admin/status_parse.c', 'admin/trace_diagram.c',
-  'client.c', '../features/jobs/cli/job_args.c',
-  '../features/jobs/cli/job_print.c', '../features/jobs/cli/job_progress.c', '../features/jobs/cli/job_result.c', '../features/jobs/cli/job_run.c', '../features/jobs/cli/job_view.c',
+  'client.c',
   'local/cluster.c', 'local/cluster_secure.c', 'local/process.c', 'options.c', 'progress.c',
   'request.c', 'retry_client.c', 'server/addresses.c', 'server/cgroup.c',
   'server/config.c', 'server/directives.c', 'server/redis_conf.c', 'server/logger.c', 'suggest.c',
@@ -13,19 +12,16 @@ cli_dep = declare_dependency(link_with: cli_lib, dependencies: cli_dependencies)
 
 # The subcommands of the synod program, which the top-level meson.build links.
 cli_main = files(
-  '../features/erasure/erase_cmd.c', 'admin/explain.c', 'admin/group_cmd.c', 'admin/health_cmd.c',
+  'admin/explain.c', 'admin/group_cmd.c', 'admin/health_cmd.c',
   'admin/key_cmd.c', 'admin/node_cmd.c', 'admin/recover_cmd.c',
-  'admin/set_cmd.c', 'admin/wal_cmd.c', '../features/jobs/cli/job_cmd.c', 'local/cluster_cmd.c',
+  'admin/set_cmd.c', 'admin/wal_cmd.c', 'local/cluster_cmd.c',
   'completion.c', 'main.c', 'server/bugs.c', 'server/quarantine.c', 'server/run.c', 'server/security.c',
   'server/encryption.c', 'server/rescue_file.c', 'server/redis_files.c', 'server/server_cmd.c',
   'server/fetch.c', 'server/lanes.c', 'server/supervisor.c')
-cli_main += files('../features/backup/cli/backup_args.c', '../features/backup/cli/backup_cmd.c', '../features/backup/cli/create.c', '../features/backup/cli/list.c',
-  '../features/backup/cli/prune.c', '../features/backup/cli/verify_cmd.c')
-cli_main += files('../features/backup/cli/restore_cmd.c', 'server/restore_dir.c', '../features/backup/cli/restore_layout.c', '../features/backup/cli/standby_cmd.c')
+cli_main += files('server/restore_dir.c')
 cli_main += files('server/recover_dir.c')
-cli_main += files('../features/jobs/cli/job_sample.c', '../features/jobs/cli/job_sample_read.c')
-cli_main += files('../features/backup/cli/partial.c', 'scratch_dir.c')
+cli_main += files('scratch_dir.c')
 cli_main += files('doctor/bundle.c', 'doctor/collect.c', 'doctor/doctor_cmd.c', 'doctor/report.c',
   'doctor/survey.c')
-cli_main += files('lock_cmd.c', '../features/export/cli/dump_file.c', '../features/export/cli/export_cmd.c', '../features/export/cli/exporter.c', 'importer.c')
+cli_main += files('lock_cmd.c', 'importer.c')
 cli_main += files('server/host_file.c', 'server/machine_file.c', 'server/log_limit.c', 'server/check_cmd.c', 'server/start_check.c', 'init/authority.c', 'init/init_cmd.c')

@@ -18,9 +18,4 @@ uint64_t loop_iterate(void *ctx, uint64_t began_at);
 void node_on_timer(struct timer *a);
 void group_on_timer(struct timer *a);
 
-/* Fills `out`, which has FEATURES_MAX + 1 elements, with the tables of all features and extensions
- * by id, followed by NULL (features.c). */
-struct feature;
-void features_list(const struct feature **out);
-
 #endif

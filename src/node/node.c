@@ -276,7 +276,9 @@ static void on_joined(struct node *n)
 static void connect_features(struct node *n)
 {
     size_t observers = 0;
-    features_list(n->hooks.features);
+    ASSERT(EXTENSION_COUNT(features) <= FEATURES_MAX);
+    for (size_t id = 0; id < EXTENSION_COUNT(features); id++)
+        n->hooks.features[id] = EXTENSION_AT(features, id);
     FEATURE_FOR_EACH (n, f) {
         if (f->observer) n->hooks.observers[observers++] = f->observer;
         if (f->port_role) n->hooks.port_role = f->port_role;

@@ -120,12 +120,17 @@ foreach name, nodes : {'zones': 6, 'lanes': 9, 'many_nodes': 31, 'wide': 255}
     c_args: '-DCLUSTER_MAX=@0@'.format(nodes), dependencies: [node_extensions, cluster_dependencies]), args: file, kwargs: ci_unit_test)
 endforeach
 
-# These files wrap the listed functions. test_feature_table.c and test_login.c replace the table of features.
+# Each of these files has a feature of its own, and runs without any other.
+foreach name : ['feature_table', 'login']
+  file = 'test_@0@.c'.format(name)
+  test('node/' + file, executable('unit_' + name, file, link_with: cluster_lib, dependencies: [archive_dep, cluster_dependencies]),
+    args: file, kwargs: ci_unit_test)
+endforeach
+
+# These files wrap the listed functions.
 # test_commands.c is a fuzzer, which the builds with sanitizers need without the other files.
 foreach name, functions : {
   'commands': [],
-  'feature_table': [],
-  'login': [],
   'proportion': ['view_get', 'memtable_next', 'memtable_prev', 'memtable_get', 'keys_database_bit', 'layers_shadow_estimate'],
   'read_ahead': ['layers_pin_range'],
   'round_trips': [],
@@ -153,4 +158,4 @@ info_reference = executable('info_reference', 'info_reference.c', dependencies: 
 config_reference = executable('config_reference', 'config_reference.c', dependencies: [node_extensions, node_dep])
 
 executable('bench_simulated_load', '../../bench/simulated_load.c', 'cluster.c', c_args: '-DCLUSTER_MAX=16',
-  include_directories: [test_inc, include_directories('.')], dependencies: cluster_dependencies, build_by_default: false)
+  include_directories: [test_inc, include_directories('.')], dependencies: [node_features, cluster_dependencies], build_by_default: false)

@@ -1,5 +1,5 @@
 /* A complete feature that attaches through its table alone (node/core/feature.h). This program
- * defines its own list of features, which replaces node/features.c, so its nodes also show that the
+ * is linked without any other feature, so its nodes also show that the
  * core runs without any of the real features.
  *
  * The feature counts the log entries that its node applies, and sends the count to the other nodes.
@@ -8,12 +8,15 @@
 
 #include "base/mem.h"
 #include "node/frontend/server_commands.h"
-#include "node/loop.h"
+#include "node/core/feature.h"
 #include "node/replica/log_hooks.h"
+#include "node/report/info_fields.h"
+#include "redis/command/tables.h"
 
 #include <inttypes.h>
 
-#define FEATURE_TALLY 0
+EXTENSION_DECLARE(features, tally_feature);
+#define FEATURE_TALLY FEATURE_ID(tally_feature)
 #define WIRE_TALLY    200
 #define SEND_EVERY    (100 * MS)
 
@@ -83,9 +86,20 @@ static void keep_command(struct local_context *l)
     reply_ok(l->out);
 }
 
-/* A real feature adds its own command row and INFO section. This one borrows those of backup. */
-static const struct local_handler commands[] = {{"lastsave", keep_command}, {0}};
-static const struct feature_info info[] = {{"Backup", put_info}, {0}};
+static const struct command rows[] = {
+    LOCAL_COMMAND("keep", 1, 0, "server", "synod 1.0", "O(1)", "Keeps the log's entries", "")};
+static const struct command_rows tally_commands = {rows, &(const size_t){1}};
+EXTENSION_ADD(commands, tally_commands);
+
+static const struct info_field fields[] = {
+    {"Tally", INFO_SECTION, INFO_NO_UNIT, "The log entries that the nodes have applied."},
+    {"tally_entries", INFO_GAUGE, INFO_NO_UNIT, "Their sum over all nodes."},
+    {0}};
+static const struct info_rows tally_fields = {"Limits", fields};
+EXTENSION_ADD(info_rows, tally_fields);
+
+static const struct local_handler commands[] = {{"keep", keep_command}, {0}};
+static const struct feature_info info[] = {{"Tally", put_info}, {0}};
 static const struct log_hooks log_hooks = {.applying = applying, .needed = needed};
 
 static const struct feature tally_feature = {
@@ -98,12 +112,7 @@ static const struct feature tally_feature = {
     .info = info,
     .log = &log_hooks,
 };
-
-void features_list(const struct feature **out)
-{
-    out[FEATURE_TALLY] = &tally_feature;
-    out[FEATURE_TALLY + 1] = NULL;
-}
+EXTENSION_ADD(features, tally_feature);
 
 /* ---- the tests ---- */
 
@@ -114,7 +123,7 @@ void features_list(const struct feature **out)
 static uint64_t entries_in_info(struct client *k)
 {
     struct buf storage = {0};
-    client_sendf(k, "INFO backup");
+    client_sendf(k, "INFO tally");
     struct bytes reply = client_reply(k, &storage);
     const char *field = memmem(reply.data, reply.size, "tally_entries:", 14);
     assert_non_null(field);
@@ -144,7 +153,7 @@ TEST(the_wal_keeps_the_entries_that_a_feature_needs)
     struct cluster c;
     cluster_init_small(&c, 3, 1, 3);
     struct client *k = client_open(&c, 0);
-    client_check(k, "LASTSAVE", "+OK\r\n");
+    client_check(k, "KEEP", "+OK\r\n");
 
     for (int i = 0; i < 400; i++) {
         client_sendf(k, "SET a %04000d", i);

@@ -2,7 +2,7 @@
  * The tests add a small index as a second user beside change feeds. All times are simulated. With
  * GROUPS groups, the keys {a} and {b} are in different groups. */
 #include "cluster.h"
-#include "features/features.h"
+#include "node/core/feature.h"
 #include "node/groups/groups.h"
 #include "node/loop.h"
 #include "node/replica/background.h"
@@ -13,7 +13,7 @@
 
 #define OK         "+OK\r\n"
 #define GROUPS     4
-#define INDEX_ID   (FEATURE_COUNT + (uint32_t)EXTENSION_COUNT(features) + !HAS_SEARCH)
+#define INDEX_ID   ((uint32_t)EXTENSION_COUNT(features))
 #define INDEX_KIND 'i'
 
 struct fixture {

@@ -41,12 +41,7 @@ static bool log_in(struct node *n, struct login_attempt *a)
 }
 
 static const struct feature desk_feature = {.init = desk_init, .free = desk_free, .log_in = log_in};
-
-void features_list(const struct feature **out)
-{
-    out[0] = &desk_feature;
-    out[1] = NULL;
-}
+EXTENSION_ADD(features, desk_feature);
 
 /* ---- the tests ---- */
 

@@ -18,7 +18,7 @@
 #include "sim/workloads/grammar.h"
 #include "store/layers.h"
 #include "store/memtable.h"
-#include "features/features.h"
+#include "node/core/feature.h"
 
 #include <strings.h>
 

@@ -1,7 +1,7 @@
 /* Server commands where clients of Redis 8 and Valkey 9 expect them: inside MULTI, inside scripts,
  * in ACL rules and in MONITOR. */
 #include "cluster.h"
-#include "features/features.h"
+#include "node/core/feature.h"
 #include "node/report/info_fields.h"
 #include "node/loop.h"
 #include "node/replica/log_hooks.h"
@@ -39,11 +39,7 @@ TEST(the_tables_of_the_features_are_complete_and_do_not_conflict)
 {
     bool has_frame[UINT8_MAX + 1] = {0};
     int log_owners = 0;
-    const struct feature *features[FEATURES_MAX + 1];
-    features_list(features);
-    for (size_t id = 0; id < FEATURE_COUNT + EXTENSION_COUNT(features); id++) {
-        const struct feature *f = features[id];
-        assert_non_null(f);
+    EXTENSION_FOR_EACH (features, f) {
         assert_int_equal(!f->frame, !f->on_frame);
         assert_false(f->frame && has_frame[f->frame]);
         has_frame[f->frame] = true;

@@ -5,7 +5,7 @@ unit_sources = files('../../bench/etcd_wire.c', '../../src/cli/server/server_cmd
 unit_files = ['test_cgroup.c', 'test_cli.c', 'test_diagram.c', 'test_etcd_wire.c',
   'test_logger.c', 'test_redis_conf.c',
   'test_retry_client.c', 'test_server_start.c']
-unit = executable('unit', unit_files, unit_sources, dependencies: [load_dep, cli_dep, node_dep, script_dep, threads,
+unit = executable('unit', unit_files, unit_sources, dependencies: [load_dep, cli_dep, node_features, script_dep, threads,
   cmocka])
 foreach file : unit_files
   test('real/' + file, unit, args: file, kwargs: unit_test)

@@ -2,6 +2,7 @@
 #include "redis/world.h"
 #include "redis/types/dump.h"
 #include "redis/types/value_type.h"
+#include "features/jobs/records.h"
 
 /* A command that creates the key "k", and the items of its value, each preceded by its length. */
 static const struct {

@@ -7,7 +7,7 @@
 #ifndef SYNOD_EXT_SEARCH_NODE_SEARCH_H
 #define SYNOD_EXT_SEARCH_NODE_SEARCH_H
 
-#include "features/features.h"
+#include "node/core/feature.h"
 #include "ext/search/node/code_cache.h"
 #include "ext/search/anchor.h"
 #include "ext/search/catalog_access.h"

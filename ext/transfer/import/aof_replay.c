@@ -8,6 +8,7 @@
 #include "ext/transfer/migrate/key_copy.h"
 #include "cli/progress.h"
 #include "shard/key_layout.h"
+#include "features/export/cli/exporter.h"
 
 #include <errno.h>
 #include <fcntl.h>

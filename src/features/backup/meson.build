@@ -1,26 +1,15 @@
-# The backup formats and the object store interface. The simulator runs this library, so it must not
-# use files, the network or the clock (tools/purity).
-backup_sources = files('../../object_store/object_store.c', '../../object_store/object_memory.c')
-backup_dependencies = [base_dep, zstd, crypto, threads]
-backup_sources += files('archive/replay.c', 'archive/replay_batch.c', 'archive/replay_txns.c', 'archive/prefetch.c', 'archive/value_check.c')
-backup_dependencies += [shard_dep, redis_dep]
-backup_sources += files('archive/archive.c', 'archive/data_object.c', 'archive/index.c', 'archive/summary.c', 'archive/catalog.c', 'archive/plan.c', 'archive/verify.c')
-backup_dependencies += [crypto_dep]
-backup_sources += files('archive/clock_shift.c', 'archive/sizes.c', '../../node/cluster/initial_layout.c')
-backup_sources += files('archive/scrub.c', 'archive/dispute.c')
-backup_sources += files('standby/log_reader.c', 'standby/standby_batch.c')
-backup_sources += files('standby/promotion_client.c', 'standby/retirement.c')
-backup_lib = static_library('synod_backup', backup_sources, include_directories: inc,
-  dependencies: backup_dependencies)
-backup_dep = declare_dependency(link_with: backup_lib, dependencies: backup_dependencies)
+backup_lib = static_library('synod_backup',
+  'archive/archive.c', 'archive/catalog.c', 'archive/clock_shift.c', 'archive/data_object.c', 'archive/dispute.c',
+  'archive/index.c', 'archive/plan.c', 'archive/prefetch.c', 'archive/replay.c', 'archive/replay_batch.c',
+  'archive/replay_txns.c', 'archive/scrub.c', 'archive/sizes.c', 'archive/summary.c', 'archive/value_check.c',
+  'archive/verify.c', 'node/assign.c', 'node/backup.c', 'node/check.c', 'node/command.c', 'node/coordinator.c',
+  'node/custody.c', 'node/findings.c', 'node/logs.c', 'node/message.c', 'node/retention.c', 'node/rows.c',
+  'node/ship_base.c', 'node/ship_log.c', 'node/tails.c', 'node/upload.c',
+  dependencies: node_dep)
+node_extensions += declare_dependency(link_whole: backup_lib, dependencies: node_dep)
 
-# The stores that do real I/O. libcurl is loaded at run time (http_client.h), so only its headers
-# are needed here.
-curl_headers = dependency('libcurl', version: '>= 7.88').partial_dependency(compile_args: true)
-backup_target_dependencies = [backup_dep, crypto, jansson, dependency('dl')]
-backup_target_lib = static_library('synod_backup_target',
-  files('../../object_store/target.c', '../../object_store/object_directory.c', '../../object_store/object_s3.c', '../../object_store/s3_credentials.c', '../../object_store/s3_protocol.c',
-    '../../object_store/http_client.c'),
-  include_directories: inc, dependencies: [backup_target_dependencies, curl_headers])
-backup_target_dep = declare_dependency(link_with: backup_target_lib,
-  dependencies: backup_target_dependencies)
+backup_cli_lib = static_library('synod_backup_cli',
+  'cli/backup_args.c', 'cli/backup_cmd.c', 'cli/create.c', 'cli/list.c', 'cli/partial.c', 'cli/prune.c',
+  'cli/restore_cmd.c', 'cli/restore_layout.c', 'cli/standby_cmd.c', 'cli/verify_cmd.c',
+  dependencies: [cli_dep, node_dep])
+cli_extensions += declare_dependency(link_whole: backup_cli_lib)

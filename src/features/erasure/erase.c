@@ -524,7 +524,7 @@ static void cmd_bgrewriteaof(struct view *v, const struct cmd_args *a, struct re
             CMD_FANOUT_NONE, fn, "cluster", "synod 0.12", "O(N)", summary, "", __VA_ARGS__         \
     }
 
-const struct command erase_commands[] = {
+static const struct command commands[] = {
     {"bgrewriteaof", NULL, 1, CMD_SYSTEM | CMD_WRITE | CMD_ADMIN | CMD_NOSCRIPT,
      .fn = cmd_bgrewriteaof, .group = "server", .since = "1.0.0",
      .complexity = "O(1); reads all keys in the background",
@@ -544,4 +544,6 @@ const struct command erase_commands[] = {
              "Finds the rows that hold deleted data",
              .traits = CMD_LONG_READ | CMD_FORGETS_REPLIES),
 };
-const size_t erase_command_count = COUNT_OF(erase_commands);
+static const size_t command_count = COUNT_OF(commands);
+static const struct command_rows erase_section = {commands, &command_count};
+EXTENSION_ADD(commands, erase_section);

@@ -40,7 +40,7 @@ static bool follow(struct client **c, const char *at, int64_t requested_ms, bool
     return false;
 }
 
-int cmd_erase(int argc, char **argv)
+static int cmd_erase(int argc, char **argv)
 {
     static struct cluster_status o;
     char at[OPTION_ADDRESS_MAX] = "";
@@ -70,3 +70,8 @@ int cmd_erase(int argc, char **argv)
                                  "as soon as it can")
                       : EXIT_DONE;
 }
+
+static const struct subcommand erase_subcommand = {
+    "erase", cmd_erase, HELP_PROTECT, "Remove deleted data from the disks of all nodes",
+    .before = "completion"};
+EXTENSION_ADD(subcommands, erase_subcommand);

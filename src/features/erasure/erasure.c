@@ -261,7 +261,7 @@ static void erasure_free(struct node *n)
 
 static const struct feature_info info[] = {{"Erasure", put_info}, {0}};
 
-const struct feature erasure_feature = {
+static const struct feature erasure_feature = {
     .init = erasure_init,
     .free = erasure_free,
     .tick = erasure_tick,
@@ -269,4 +269,6 @@ const struct feature erasure_feature = {
     .on_frame = erasure_on_frame,
     .info = info,
     .put_status = put_status,
+    .diagnose_last = erasure_diagnose,
 };
+EXTENSION_ADD(features, erasure_feature);

@@ -9,9 +9,19 @@
 #define SYNOD_FEATURES_ERASURE_ERASURE_H
 
 #include "node/core/settings.h"
-#include "features/features.h"
+#include "node/core/feature.h"
 #include "node/router/router.h"
 #include "features/erasure/erase.h"
+
+enum erasure_setting : uint8_t { SETTING_DELETED_DATA_AGE_S };
+extern const struct setting erasure_settings[];
+static inline enum setting_id erasure_setting(enum erasure_setting row)
+{
+    return setting_id_of(&erasure_settings[row]);
+}
+
+EXTENSION_DECLARE(features, erasure_feature);
+#define FEATURE_ERASURE FEATURE_ID(erasure_feature)
 
 /* The obstacle to a node's pass. */
 enum erasure_wait {
@@ -88,7 +98,7 @@ void erasure_note_report(struct erasure *x);
 /* Returns the setting deleted-data-max-age-seconds in ms; 0 means no bound. */
 static inline int64_t erasure_age_max_ms(const struct node *n)
 {
-    return 1000 * setting_number(n, SETTING_DELETED_DATA_AGE_S);
+    return 1000 * setting_number(n, erasure_setting(SETTING_DELETED_DATA_AGE_S));
 }
 /* An operator's request lasts until all is erased. That of BGREWRITEAOF ends with one round. */
 static inline bool erasure_is_requested(const struct ring_erasure *e)
@@ -124,5 +134,8 @@ void erasure_coordinator_on_progress(struct erasure *x, uint16_t node, uint64_t 
 void erasure_coordinator_free(struct erasure *x);
 /* Returns the Unix time in ms at which the next round starts by itself, or INT64_MAX. */
 int64_t erasure_due_ms(const struct node *n);
+
+/* Adds the findings of `synod doctor` (findings.c). */
+void erasure_diagnose(struct node *n, struct diagnosis *d);
 
 #endif

@@ -27,7 +27,7 @@
 #include "node/core/peer.h"
 #include "node/core/settings.h"
 #include "features/eviction/evict.h"
-#include "features/features.h"
+#include "node/core/feature.h"
 #include "node/frontend/frontend.h"
 #include "node/replica/leader_hooks.h"
 #include "node/replica/replica.h"
@@ -124,9 +124,9 @@ static void limits_free(struct node *n)
 static void load_database(struct node *n, struct data_limits *l, uint8_t db)
 {
     int64_t limit = setting_number(n, SETTING_MAXMEMORY);
-    int64_t policy = setting_number(n, SETTING_MAXMEMORY_POLICY);
+    int64_t policy = setting_number(n, eviction_setting(SETTING_MAXMEMORY_POLICY));
     l->pool_of[db] = setting_of_database(n, SETTING_MAXMEMORY, db, &limit) ? db : SHARED_POOL;
-    (void)setting_of_database(n, SETTING_MAXMEMORY_POLICY, db, &policy);
+    (void)setting_of_database(n, eviction_setting(SETTING_MAXMEMORY_POLICY), db, &policy);
     l->policy[db] = (uint8_t)policy;
     l->pool[l->pool_of[db]].dbs |= 1ull << db;
     l->pool[l->pool_of[db]].limit = limit < (1ll << 62) ? limit : 1ll << 62;
@@ -168,8 +168,8 @@ static void load_settings(struct node *n, struct data_limits *l)
     n->replicas.db_limits = (struct db_limits){0};
     for (uint8_t db = 0; db < KEYS_DATABASES; db++) load_database(n, l, db);
     if (!has_rounds(n)) forget_reports(n, l, 0);
-    uses->log_factor = (uint32_t)setting_number(n, SETTING_LFU_LOG_FACTOR);
-    uses->decay_minutes = (uint32_t)setting_number(n, SETTING_LFU_DECAY_TIME);
+    uses->log_factor = (uint32_t)setting_number(n, eviction_setting(SETTING_LFU_LOG_FACTOR));
+    uses->decay_minutes = (uint32_t)setting_number(n, eviction_setting(SETTING_LFU_DECAY_TIME));
     if (uses->shared_dbs)
         access_table_grow(uses, n->config.budget_bytes
                                     ? (size_t)(n->config.budget_bytes / TABLE_DIVISOR)
@@ -718,7 +718,7 @@ static void put_memory_info(struct node *n, uint8_t db, struct fields *out)
         put_size("total_system_memory", n->config.system_memory_bytes, out);
     put_size("maxmemory", (uint64_t)limit, out);
     fields_text(out, "maxmemory_policy",
-                setting_table[SETTING_MAXMEMORY_POLICY].choices[l->policy[db]]);
+                eviction_settings[SETTING_MAXMEMORY_POLICY].choices[l->policy[db]]);
     put_databases(n, l, out);
 }
 
@@ -736,7 +736,7 @@ static const struct leader_hooks leader_hooks = {
 
 static const struct feature_info info[] = {{"Memory", put_memory_info}, {0}};
 
-const struct feature eviction_feature = {
+static const struct feature eviction_feature = {
     .init = limits_init,
     .free = limits_free,
     .tick = announce_usage,
@@ -747,3 +747,4 @@ const struct feature eviction_feature = {
     .info = info,
     .leader = &leader_hooks,
 };
+EXTENSION_ADD(features, eviction_feature);

@@ -1,7 +1,7 @@
 #include "features/eviction/evict.h"
 #include "base/mem.h"
 #include "node/core/settings.h"
-#include "features/features.h"
+#include "node/core/feature.h"
 #include "node/replica/background.h"
 #include "node/replica/leader_hooks.h"
 #include "node/replica/replica.h"
@@ -178,7 +178,8 @@ void evict_begin_round(struct eviction *x)
 double evict_cold_fraction(const struct node *n, enum eviction_policy policy)
 {
     if (is_random(policy)) return 0.5;
-    return 1.0 / (double)(setting_number(n, SETTING_MAXMEMORY_SAMPLES) + EXTRA_SAMPLES);
+    return 1.0 /
+           (double)(setting_number(n, eviction_setting(SETTING_MAXMEMORY_SAMPLES)) + EXTRA_SAMPLES);
 }
 
 /* A group whose keys are hot gets no debt, and so would never notice that they have cooled down. */

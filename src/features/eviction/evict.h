@@ -16,6 +16,34 @@
 #include "node/core/setting_table.h"
 #include "features/eviction/ranking.h"
 #include "node/replica/group.h"
+#include "node/core/feature.h"
+#include "node/core/settings.h"
+
+enum eviction_policy {
+    EVICT_NOTHING,
+    EVICT_ALLKEYS_LRU,
+    EVICT_ALLKEYS_LFU,
+    EVICT_ALLKEYS_RANDOM,
+    EVICT_VOLATILE_LRU,
+    EVICT_VOLATILE_LFU,
+    EVICT_VOLATILE_RANDOM,
+    EVICT_VOLATILE_TTL,
+};
+
+enum eviction_setting : uint8_t {
+    SETTING_LFU_DECAY_TIME,
+    SETTING_LFU_LOG_FACTOR,
+    SETTING_MAXMEMORY_POLICY,
+    SETTING_MAXMEMORY_SAMPLES
+};
+extern const struct setting eviction_settings[];
+static inline enum setting_id eviction_setting(enum eviction_setting row)
+{
+    return setting_id_of(&eviction_settings[row]);
+}
+
+EXTENSION_DECLARE(features, eviction_feature);
+#define FEATURE_EVICTION FEATURE_ID(eviction_feature)
 
 /* The other groups wait this many rounds for one that makes no progress. A failover is shorter. */
 #define EVICT_STALL_ROUNDS 100

@@ -39,10 +39,11 @@ static const struct local_handler commands[] = {
     {0},
 };
 
-const struct feature export_feature = {
+static const struct feature export_feature = {
     .init = export_init,
     .stop = export_stop,
     .free = export_free,
     .commands = commands,
     .on_notice = sync_on_notice,
 };
+EXTENSION_ADD(features, export_feature);

@@ -9,8 +9,19 @@
 #ifndef SYNOD_FEATURES_EXPORT_EXPORT_H
 #define SYNOD_FEATURES_EXPORT_EXPORT_H
 
-#include "features/features.h"
+#include "node/core/feature.h"
 #include "node/frontend/server_commands.h"
+#include "node/core/settings.h"
+
+enum export_setting : uint8_t { SETTING_MIGRATE_TARGETS };
+extern const struct setting export_settings[];
+static inline enum setting_id export_setting(enum export_setting row)
+{
+    return setting_id_of(&export_settings[row]);
+}
+
+EXTENSION_DECLARE(features, export_feature);
+#define FEATURE_EXPORT FEATURE_ID(export_feature)
 
 /* The commands that are in progress on this node. */
 struct exports {

@@ -347,7 +347,7 @@ static bool put_address(const struct migrate_args *a, char address[ADDRESS_MAX])
 /* Returns true if migrate-targets has the entry `wanted`. */
 static bool is_listed(const struct node *n, const char *wanted)
 {
-    struct bytes rest = setting_text(n, SETTING_MIGRATE_TARGETS);
+    struct bytes rest = setting_text(n, export_setting(SETTING_MIGRATE_TARGETS));
     while (rest.size) {
         const uint8_t *space = memchr(rest.data, ' ', rest.size);
         size_t size = space ? (size_t)(space - rest.data) : rest.size;

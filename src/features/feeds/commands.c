@@ -268,7 +268,7 @@ static void feed_copy(struct view *v, const struct cmd_args *a, struct reply *ou
 #define AT_ORIGINAL(name, arity, fn, summary)                                                      \
     INTERNAL(name, arity, CMD_WRITE | CMD_SYSTEM, 0, fn, summary, CMD_IS_CATALOG)
 
-const struct command feed_commands[] = {
+static const struct command commands[] = {
     {"copy", "feed", 6, CMD_WRITE | CMD_ADMIN | CMD_NOSCRIPT | CMD_NOMULTI | CMD_NOBEGIN,
      .first = 2, .last = 2, .step = 1, .fn = feed_copy, .group = "server", .since = "synod 0.12",
      .complexity = "O(N) where N is the size of the reply",
@@ -300,4 +300,6 @@ const struct command feed_commands[] = {
     INTERNAL("feed-trim", 4, CMD_WRITE, 2, feed_readers_trim, "Removes acknowledged entries",
              CMD_IS_PLAIN),
 };
-const size_t feed_command_count = COUNT_OF(feed_commands);
+static const size_t command_count = COUNT_OF(commands);
+static const struct command_rows feed_section = {commands, &command_count};
+EXTENSION_ADD(commands, feed_section);

@@ -848,7 +848,7 @@ bool job_needs_disk_space(const struct command *c, const struct cmd_args *a)
             CMD_FANOUT_NONE, fn, "cluster", "synod 0.1", "O(1)", summary, "", __VA_ARGS__          \
     }
 
-const struct command job_commands[] = {
+static const struct command commands[] = {
     JOB("job", -3, CMD_SYSTEM | CMD_WRITE, 0, 0, 0, job_write,
         "Changes the stored state of jobs: NEW, OWN, RECORD, NEWS, STAGE, UNSTAGE, CLEAN, CANCEL, "
         "FORGET",
@@ -859,4 +859,6 @@ const struct command job_commands[] = {
     JOB("job-read", -3, CMD_SYSTEM | CMD_READONLY, 0, 0, 0, job_read,
         "Reads the stored state of jobs: LIVE, LIST, GET, STAGED"),
 };
-const size_t job_command_count = COUNT_OF(job_commands);
+static const size_t command_count = COUNT_OF(commands);
+static const struct command_rows job_section = {commands, &command_count};
+EXTENSION_ADD(commands, job_section);

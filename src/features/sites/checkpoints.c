@@ -3,6 +3,7 @@
 #include "redis/command/tables.h"
 #include "redis/encoding/fields.h"
 #include "shard/key_layout.h"
+#include "base/array.h"
 
 #define KEYS_MAX       200000 /* of the slot, which any user can fill */
 #define TEXT_BYTES_MAX 512
@@ -112,8 +113,10 @@ static void sites_read(struct view *v, const struct cmd_args *a, struct reply *o
     buf_deinit(&l.items);
 }
 
-const struct command sites_commands[] = {
+static const struct command commands[] = {
     {"sites-read", "synod", 3, CMD_INTERNAL | CMD_NOSCRIPT | CMD_READONLY, 2, 2, 1, CMD_FANOUT_NONE,
      sites_read, "cluster", "synod 0.12", "O(N)", "Describes the links that write to this cluster",
      "", .traits = CMD_LONG_READ}};
-const size_t sites_command_count = 1;
+static const size_t command_count = COUNT_OF(commands);
+static const struct command_rows sites_section = {commands, &command_count};
+EXTENSION_ADD(commands, sites_section);

@@ -32,4 +32,9 @@ static inline bool site_is_late(int64_t lag_ms, int64_t delay_ms, int64_t lag_ms
     return lag_ms < 0 || lag_ms - delay_ms > lag_ms_max;
 }
 
+struct diagnosis;
+struct node;
+/* Adds the findings of `synod doctor` (findings.c). */
+void sites_diagnose(struct node *n, struct diagnosis *d);
+
 #endif

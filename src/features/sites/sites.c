@@ -2,11 +2,14 @@
  * node, and INFO and the metrics on the node that leads the slot of the checkpoints. */
 #include "features/sites/checkpoints.h"
 #include "base/mem.h"
-#include "features/features.h"
+#include "node/core/feature.h"
 #include "node/frontend/server_commands.h"
 #include "node/report/report.h"
 
 #include <inttypes.h>
+
+EXTENSION_DECLARE(features, sites_feature);
+#define FEATURE_SITES FEATURE_ID(sites_feature)
 
 #define REFRESH_NS (5000 * MS)
 #define STALE_NS   (30000 * MS)
@@ -176,10 +179,12 @@ static void sites_free(struct node *n)
 static const struct local_handler commands[] = {{"synod|sites", local_sites}, {0}};
 static const struct feature_info info[] = {{"Sites", put_info, put_metrics}, {0}};
 
-const struct feature sites_feature = {
+static const struct feature sites_feature = {
     .init = sites_init,
     .free = sites_free,
     .tick = sites_tick,
     .commands = commands,
     .info = info,
+    .diagnose_last = sites_diagnose,
 };
+EXTENSION_ADD(features, sites_feature);

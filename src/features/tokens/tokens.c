@@ -144,8 +144,8 @@ static void update_limits(struct tokens *t)
     bool is_old = !t->measured_at || n->now - t->measured_at >= REPORT_INTERVAL;
     if (!is_old && t->generation == settings_generation(n)) return;
     measure_disks(t);
-    int64_t all = setting_number(n, SETTING_TOKEN_BYTES_MAX);
-    int64_t user = setting_number(n, SETTING_TOKEN_USER_BYTES_MAX);
+    int64_t all = setting_number(n, tokens_setting(SETTING_TOKEN_BYTES_MAX));
+    int64_t user = setting_number(n, tokens_setting(SETTING_TOKEN_USER_BYTES_MAX));
     if (!all) all = default_bytes_max(t);
     t->generation = settings_generation(n);
     t->bytes_max = all < BYTES_MAX ? all : BYTES_MAX;
@@ -392,7 +392,7 @@ static void tokens_free(struct node *n)
 
 static const struct feature_info info[] = {{"Tokens", put_info}, {0}};
 
-const struct feature tokens_feature = {
+static const struct feature tokens_feature = {
     .init = tokens_init,
     .free = tokens_free,
     .tick = tokens_tick,
@@ -402,4 +402,6 @@ const struct feature tokens_feature = {
     .put_status = put_status,
     .leader = &token_scan_hooks,
     .internal_command_ran = token_scan_on_command,
+    .diagnose_last = tokens_diagnose,
 };
+EXTENSION_ADD(features, tokens_feature);

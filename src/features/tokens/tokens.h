@@ -8,8 +8,19 @@
 #ifndef SYNOD_FEATURES_TOKENS_TOKENS_H
 #define SYNOD_FEATURES_TOKENS_TOKENS_H
 
-#include "features/features.h"
+#include "node/core/feature.h"
 #include "node/replica/leader_hooks.h"
+#include "node/core/settings.h"
+
+enum tokens_setting : uint8_t { SETTING_TOKEN_BYTES_MAX, SETTING_TOKEN_USER_BYTES_MAX };
+extern const struct setting tokens_settings[];
+static inline enum setting_id tokens_setting(enum tokens_setting row)
+{
+    return setting_id_of(&tokens_settings[row]);
+}
+
+EXTENSION_DECLARE(features, tokens_feature);
+#define FEATURE_TOKENS FEATURE_ID(tokens_feature)
 
 struct token_account {
     int64_t count, bytes;
@@ -73,5 +84,8 @@ void token_scan_tick(struct tokens *t);
 void token_scan_on_command(struct group *g, const struct command *cmd, const struct cmd_args *a);
 /* Frees g->feature[FEATURE_TOKENS], which is set while this node accounts for the group. */
 void token_scan_free(struct group *g);
+
+/* Adds the findings of `synod doctor` (findings.c). */
+void tokens_diagnose(struct node *n, struct diagnosis *d);
 
 #endif

@@ -1,10 +1,9 @@
-/* The table through which the core calls a feature, such as backup or jobs. A feature is a folder
- * in src/features. It uses the core and no other feature, and the core knows it only as a row
- * of node/features.c. An extension, in ext/, has the same table. docs/internals/extensions.md lists
- * the steps.
+/* The table through which the core calls a feature, such as backup or jobs, or an extension. A
+ * feature is a folder in src/features, and an extension is one in ext. The core knows both only as
+ * entries of the list `features`. docs/internals/extensions.md lists the steps.
  *
- * Every field of a table is optional. The core calls the features in the order of their ids
- * (features/features.h), and then the extensions in the order of ext/meson.build.
+ * Every field of a table is optional. The core calls the tables in the order of
+ * src/features/meson.build, and then in that of ext/meson.build.
  *
  * A feature's state is private. It keeps a pointer to it in n->feature[id], and one for each group
  * in g->feature[id]. The core sets both to NULL at first, and never follows them. Each connection
@@ -17,6 +16,7 @@
 #ifndef SYNOD_NODE_CORE_FEATURE_H
 #define SYNOD_NODE_CORE_FEATURE_H
 
+#include "base/extension.h"
 #include "base/fields.h"
 #include "node/core/core.h"
 
@@ -179,6 +179,10 @@ struct feature {
      * waits for a few seconds at most. */
     bool (*delays_shutdown)(struct node *n);
 };
+
+EXTENSION_LIST(features, struct feature);
+/* A table's index in n->feature[] and g->feature[]. It differs between programs. */
+#define FEATURE_ID(table) ((uint32_t)EXTENSION_INDEX(features, table))
 
 /* Iterates `f` over the tables of all features. The index in n->hooks.features is the id. */
 #define FEATURE_FOR_EACH(n, f)                                                                     \

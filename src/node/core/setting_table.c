@@ -10,9 +10,6 @@
 static const char *const no_yes[] = {"no", "yes", NULL};
 static const char *const log_levels[] = {"debug", "verbose", "notice", "warning", "nothing", NULL};
 static const char *const read_modes[] = {"lease", "quorum", NULL};
-static const char *const eviction_policies[] = {"noeviction",      "allkeys-lru",  "allkeys-lfu",
-                                                "allkeys-random",  "volatile-lru", "volatile-lfu",
-                                                "volatile-random", "volatile-ttl", NULL};
 
 const struct setting setting_table[SETTING_COUNT] = {
     [SETTING_ACL_LOG_ENTRIES] = {"acllog-max-len", SETTING_INTEGER, "128", 0, 10000,
@@ -21,31 +18,6 @@ const struct setting setting_table[SETTING_COUNT] = {
         {"agreed-change", SETTING_TEXT, "", .cluster_only = true,
          .help = "The agreed options, such as backup-target, that may differ between nodes while "
                  "you change them. An option leaves this list once all nodes have its new value."},
-    [SETTING_BACKUP_CHECK_RATE] =
-        {"backup-check-rate", SETTING_SIZE, "auto", .has_auto = true,
-         .help = "The bytes per second at which the cluster reads its newest restore point again "
-                 "and again. A request counts as at least 64 KiB. With `auto`, that is 1 MiB, or "
-                 "enough to read each new full backup in half of backup-full-interval-seconds. "
-                 "With 0, each object is checked only once, after its upload."},
-    [SETTING_BACKUP_FULL_INTERVAL_S] =
-        {"backup-full-interval-seconds", SETTING_INTEGER, "86400", 0, INT32_MAX,
-         .unit_us = SETTING_SECONDS,
-         .help =
-             "The time between the starts of two full backups; 0 means only on request and "
-             "after a gap. A large database with few changes waits for up to 30 times as long."},
-    [SETTING_BACKUP_LOG_LIMIT] =
-        {"backup-log-limit", SETTING_SIZE, "4294967296", 1, .bound = SETTING_AT_LEAST_OWN,
-         .help = "The most bytes of WAL that a node keeps for entries that are not in the backup "
-                 "yet. Beyond it, the backup has a gap and a new full backup starts."},
-    [SETTING_BACKUP_POINT_INTERVAL_MS] =
-        {"backup-point-interval-ms", SETTING_INTEGER, "1000", 10, 3600000, .unit_us = SETTING_MS,
-         .bound = SETTING_AT_MOST_OWN,
-         .help = "The time between two uploads of the log to the backup target."},
-    [SETTING_BACKUP_RETENTION_S] =
-        {"backup-retention-seconds", SETTING_INTEGER, "604800", 0, INT32_MAX,
-         .unit_us = SETTING_SECONDS, .bound = SETTING_AT_LEAST_OWN_OR_ZERO,
-         .help = "The time before the newest restore point for which restore points are kept; 0 "
-                 "keeps all."},
     [SETTING_BEGIN_TIMEOUT_MS_MAX] =
         {"begin-timeout-max", SETTING_INTEGER, "3600000", 1, 3600000, .unit_us = SETTING_MS,
          .help = "The longest timeout that BEGIN may request, in milliseconds."},
@@ -62,12 +34,6 @@ const struct setting setting_table[SETTING_COUNT] = {
          .help =
              "With yes, all connections see a Redis Cluster, whatever cluster-clients is. So do "
              "those of a node with --redirect moved."},
-    [SETTING_DELETED_DATA_AGE_S] =
-        {"deleted-data-max-age-seconds", SETTING_INTEGER, "2592000", 0, INT32_MAX,
-         .unit_us = SETTING_SECONDS,
-         .help = "The time after which deleted data must be gone from the disks of all nodes. They "
-                 "rewrite their data after three quarters of it. With 0, only `synod erase` and "
-                 "BGREWRITEAOF start that work."},
     [SETTING_EVENTS] = {"notify-keyspace-events", SETTING_EVENT_CLASSES, "",
                         .help = "The classes of keyspace events to publish, with the same letters "
                                 "as in Redis."},
@@ -88,32 +54,14 @@ const struct setting setting_table[SETTING_COUNT] = {
     [SETTING_LARGE_REQUEST_ENTRIES] =
         {"commandlog-large-request-max-len", SETTING_INTEGER, "128", 0, COMMAND_LOG_ENTRIES,
          .capped = true, .help = "The most entries in each node's large-request COMMANDLOG."},
-    [SETTING_LFU_DECAY_TIME] =
-        {"lfu-decay-time", SETTING_INTEGER, "1", 0, INT32_MAX, .unit_us = SETTING_MINUTES,
-         .help = "The idle minutes after which a key's LFU counter falls by one; 0 means never."},
-    [SETTING_LFU_LOG_FACTOR] =
-        {"lfu-log-factor", SETTING_INTEGER, "10", 0, INT32_MAX,
-         .help = "The higher this is, the more accesses an increment of an LFU counter takes."},
     [SETTING_MAXMEMORY] = {"maxmemory", SETTING_SIZE, "0", .per_database = true,
                            .cluster_only = true,
                            .help =
                                "The limit on the bytes of live data in the cluster; 0 means none. "
                                "A database with a limit of its own does not count towards it."},
-    [SETTING_MAXMEMORY_POLICY] =
-        {"maxmemory-policy", SETTING_CHOICE, "noeviction", .choices = eviction_policies,
-         .per_database = true, .cluster_only = true,
-         .help = "The rule for evicting keys when the data exceeds maxmemory."},
-    [SETTING_MAXMEMORY_SAMPLES] =
-        {"maxmemory-samples", SETTING_INTEGER, "5", 1, 64,
-         .help =
-             "The higher this is, the more keys a leader examines for each key that it evicts."},
     [SETTING_LOG_LEVEL] = {"loglevel", SETTING_CHOICE, "notice", .choices = log_levels,
                            .help = "The lowest severity to log: debug or verbose (debug), notice "
                                    "(info), warning (warn) or nothing (error). See --log-level."},
-    [SETTING_MIGRATE_TARGETS] = {"migrate-targets", SETTING_TEXT, "*",
-                                 .help =
-                                     "The servers that MIGRATE may connect to: HOST:PORT entries "
-                                     "separated by spaces, * for any, or empty for none."},
     [SETTING_ORDERED_PIPELINES] =
         {"ordered-pipelines", SETTING_YES_NO, "yes",
          .help = "With yes, a connection's pipelined commands take effect in order even if they go "
@@ -139,15 +87,6 @@ const struct setting setting_table[SETTING_COUNT] = {
                                 .unit_us = SETTING_US, .alias = "commandlog-execution-slower-than",
                                 .help = "The duration in microseconds from which a command enters "
                                         "SLOWLOG; -1 disables the log."},
-    [SETTING_TOKEN_BYTES_MAX] = {"token-max-bytes", SETTING_SIZE, "0", .cluster_only = true,
-                                 .help =
-                                     "The limit on the bytes of all idempotency tokens and their "
-                                     "replies. 0 means an eighth of the smallest disk, but at most "
-                                     "the larger of 64 MiB and maxmemory, if that is set."},
-    [SETTING_TOKEN_USER_BYTES_MAX] =
-        {"token-user-max-bytes", SETTING_SIZE, "0", .cluster_only = true,
-         .help = "The same limit for each user whose rights are restricted. 0 means a quarter of "
-                 "the limit on all tokens."},
     [SETTING_TRACKED_KEYS_MAX] = {"tracking-table-max-keys", SETTING_INTEGER, "1000000",
                                   .help = "The most keys that each node tracks for client-side "
                                           "caching; 0 means no limit."},
@@ -173,9 +112,15 @@ const struct setting *setting_at(size_t i)
 
 enum setting_id setting_id_of(const struct setting *row)
 {
-    size_t id = 0, count = setting_id_count();
-    while (id < count && setting_at(id) != row) id++;
-    return (enum setting_id)id;
+    size_t first = SETTING_COUNT;
+    if (row >= setting_table && row < setting_table + first)
+        return (enum setting_id)(row - setting_table);
+    EXTENSION_FOR_EACH (setting_rows, more) {
+        if (row >= more->row && row < more->row + more->count)
+            return (enum setting_id)(first + (size_t)(row - more->row));
+        first += more->count;
+    }
+    return (enum setting_id)first;
 }
 
 /* Removes a suffix such as "-db3" from *name, and returns its database, or -1 if there is none. */

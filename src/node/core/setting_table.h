@@ -2,8 +2,8 @@
  *
  * To add a setting, add an enumerator here and a row in setting_table.c. CONFIG GET, SET and RESET,
  * the config file, the command line and the reference page all read this table. The cluster map
- * stores names and text, so the order of the enumerators does not matter. An extension has a table
- * of its own (struct setting_rows).
+ * stores names and text, so the order of the enumerators does not matter. A feature or an extension
+ * has a table of its own (struct setting_rows).
  *
  * The functions are pure. */
 #ifndef SYNOD_NODE_CORE_SETTING_TABLE_H
@@ -16,50 +16,26 @@
 enum setting_id {
     SETTING_ACL_LOG_ENTRIES,
     SETTING_AGREED_CHANGE,
-    SETTING_BACKUP_CHECK_RATE,
-    SETTING_BACKUP_FULL_INTERVAL_S,
-    SETTING_BACKUP_LOG_LIMIT,
-    SETTING_BACKUP_POINT_INTERVAL_MS,
-    SETTING_BACKUP_RETENTION_S,
     SETTING_BEGIN_TIMEOUT_MS_MAX,
     SETTING_CLIENTS_MAX,
     SETTING_CLUSTER_CLIENTS,
     SETTING_CLUSTER_ENABLED,
-    SETTING_DELETED_DATA_AGE_S,
     SETTING_EVENTS,
     SETTING_IDLE_TIMEOUT_S,
     SETTING_LARGE_REPLY_BYTES,
     SETTING_LARGE_REPLY_ENTRIES,
     SETTING_LARGE_REQUEST_BYTES,
     SETTING_LARGE_REQUEST_ENTRIES,
-    SETTING_LFU_DECAY_TIME,
-    SETTING_LFU_LOG_FACTOR,
     SETTING_LOG_LEVEL, /* see setting_log_level */
     SETTING_MAXMEMORY,
-    SETTING_MAXMEMORY_POLICY, /* enum eviction_policy */
-    SETTING_MAXMEMORY_SAMPLES,
-    SETTING_MIGRATE_TARGETS,
     SETTING_ORDERED_PIPELINES,
     SETTING_READ_INDEX,
     SETTING_READ_MODE, /* enum node_read_mode */
     SETTING_SCRIPT_TIME_MS,
     SETTING_SLOWLOG_ENTRIES,
     SETTING_SLOWLOG_MICROS,
-    SETTING_TOKEN_BYTES_MAX,
-    SETTING_TOKEN_USER_BYTES_MAX,
     SETTING_TRACKED_KEYS_MAX,
     SETTING_COUNT /* the ids of the extensions' settings start here */
-};
-
-enum eviction_policy {
-    EVICT_NOTHING,
-    EVICT_ALLKEYS_LRU,
-    EVICT_ALLKEYS_LFU,
-    EVICT_ALLKEYS_RANDOM,
-    EVICT_VOLATILE_LRU,
-    EVICT_VOLATILE_LFU,
-    EVICT_VOLATILE_RANDOM,
-    EVICT_VOLATILE_TTL,
 };
 
 /* Returns the severity for a number of the setting loglevel: debug, verbose, notice, warning or

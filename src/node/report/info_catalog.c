@@ -1,36 +1,42 @@
-/* Combines the core's rows of the catalog with those of the extensions (info_fields.h). */
+/* Combines the core's rows of the catalog with those of the features and extensions
+ * (info_fields.h). */
 #include "node/report/info_fields.h"
 #include "node/report/report.h"
+#include "base/array.h"
 
-const struct info_field *info_field_next(struct info_cursor *at)
-{
-    const struct info_field *core = &info_fields[at->core];
-    if (core->type == INFO_END) return NULL;
-    for (; core->name && at->extension < EXTENSION_COUNT(info_rows); at->extension++, at->row = 0) {
-        const struct info_rows *more = EXTENSION_AT(info_rows, at->extension);
-        if (more->row[at->row].type != INFO_END && strcmp(more->before, core->name) == 0)
-            return &more->row[at->row++];
-    }
-    *at = (struct info_cursor){at->core + 1};
-    return core;
-}
+/* Filled before main, and never changed afterwards. */
+static const struct info_field *catalog[1024];
 
-static const struct info_field *find_in(const struct info_field *f, struct bytes name,
-                                        bool is_metric)
+/* Appends the rows of a table, each after the tables that precede it. Returns the new count. */
+static size_t append_rows(const struct info_field *f, size_t count)
 {
     for (; f->type != INFO_END; f++) {
-        const char *own = is_metric ? f->metric : f->name;
-        if (own && f->type != INFO_SECTION && bytes_equal(name, bytes_str(own))) return f;
+        EXTENSION_FOR_EACH (info_rows, more)
+            if (f->name && strcmp(more->before, f->name) == 0)
+                count = append_rows(more->row, count);
+        ASSERT(count + 1 < COUNT_OF(catalog));
+        catalog[count++] = f;
     }
-    return NULL;
+    return count;
+}
+
+__attribute__((constructor)) static void fill_catalog(void)
+{
+    (void)append_rows(info_fields, 0);
+}
+
+const struct info_field *const *info_catalog(void)
+{
+    return catalog;
 }
 
 static const struct info_field *find(struct bytes name, bool is_metric)
 {
-    const struct info_field *f = find_in(info_fields, name, is_metric);
-    EXTENSION_FOR_EACH (info_rows, more)
-        if (!f) f = find_in(more->row, name, is_metric);
-    return f;
+    INFO_FIELD_FOR_EACH (f) {
+        const char *own = is_metric ? f->metric : f->name;
+        if (own && f->type != INFO_SECTION && bytes_equal(name, bytes_str(own))) return f;
+    }
+    return NULL;
 }
 
 const struct info_field *info_field_named(struct bytes name)

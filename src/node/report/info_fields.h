@@ -36,27 +36,18 @@ struct info_field {
 };
 extern const struct info_field info_fields[]; /* the rows of the core */
 
-/* The rows of an extension: whole sections, or further rows for a section of the core. */
+/* The rows of a feature or an extension: whole sections, or further rows for a section. */
 struct info_rows {
-    const char *before;           /* the name of the core's heading or field that follows them */
+    const char *before;           /* the name of the heading or field that follows them */
     const struct info_field *row; /* ends with {0} */
 };
 EXTENSION_LIST(info_rows, struct info_rows);
 
-/* A position in the whole catalog. It starts as all zeros. */
-struct info_cursor {
-    size_t core, extension, row;
-};
-/* Returns the next row of the core or of an extension, or NULL at the end. */
-const struct info_field *info_field_next(struct info_cursor *at);
-/* Iterates the new variable `f` over the whole catalog, in its order. */
+/* Returns the rows of the core, the features and the extensions in their order, and then NULL. */
+const struct info_field *const *info_catalog(void);
+/* Iterates the new variable `f` over the whole catalog. */
 #define INFO_FIELD_FOR_EACH(f)                                                                     \
-    for (struct {                                                                                  \
-             struct info_cursor at;                                                                \
-             bool is_done;                                                                         \
-         } f##_loop = {0};                                                                         \
-         !f##_loop.is_done; f##_loop.is_done = true)                                               \
-        for (const struct info_field *f; (f = info_field_next(&f##_loop.at));)
+    for (const struct info_field *const *f##_at = info_catalog(), *f; (f = *f##_at); f##_at++)
 
 /* Returns the row of an INFO field, or NULL. A name with a variable part does not match. */
 const struct info_field *info_field_named(struct bytes name);

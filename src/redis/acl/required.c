@@ -29,8 +29,6 @@ static const struct category {
     {"@connection", "connection", 0, CMD_ACL_CONNECTION},
     {"@transaction", "transactions"},
     {"@scripting", "scripting"},
-    {"@job", "jobs"},
-    {"@snapshot", "snapshots"},
     {"@json", "json"},
 };
 

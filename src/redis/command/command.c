@@ -380,8 +380,6 @@ static const struct {
     {"pubsub", "Publish and subscribe"},
     {"transactions", "Transactions"},
     {"scripting", "Scripts"},
-    {"snapshots", "Snapshots"},
-    {"jobs", "Jobs"},
     {"connection", "Connection"},
     {"server", "Server"},
     {"cluster", "Cluster"},

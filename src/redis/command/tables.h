@@ -1,6 +1,6 @@
 /* Declares the arrays that make up the command table. Each source file that implements commands
- * also defines their table entries, and table.c joins the arrays. An extension adds its array to
- * the list `commands` (command.h) instead.
+ * also defines their table entries, and table.c joins the arrays. A feature or an extension adds
+ * its array to the list `commands` (command.h) instead.
  *
  * Within an array, entries are sorted bytewise by full name, which is "name", or "parent|name" for
  * a subcommand: "client" < "client|id" < "command". HELP and the reference list them in this order,
@@ -40,12 +40,7 @@ COMMANDS(keys);          /* keys.c and scan.c: keys of any type, and the key spa
 COMMANDS(local);         /* server_table.c: connection, server, cluster; rows only, fn is NULL */
 COMMANDS(ring);          /* cluster_map.c: the cluster map, in group 0 */
 COMMANDS(follow);        /* follow.c: follow mode and the checkpoints of a migration */
-COMMANDS(standby);       /* standby.c: the state and the steps of a standby */
 COMMANDS(db_snapshot);   /* db_snapshot.c: database snapshots */
-COMMANDS(job);           /* job.c: the stored state of jobs, in group 0 */
-COMMANDS(feed);          /* feed/commands.c: change feeds */
-COMMANDS(sites);         /* sites.c: the links that write to this cluster */
-COMMANDS(erase);         /* erase.c: the removal of deleted data */
 COMMANDS(txn);           /* participant.c: two-phase commit */
 COMMANDS(script);        /* script.c: running and storing scripts */
 COMMANDS(function);      /* function.c: libraries, in group 0 */

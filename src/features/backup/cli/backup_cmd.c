@@ -44,7 +44,7 @@ const char *backup_bytes_format(uint64_t bytes, char out[BACKUP_BYTES_SIZE])
     return out;
 }
 
-int cmd_backup(int argc, char **argv)
+static int cmd_backup(int argc, char **argv)
 {
     struct backup_request q = {.command = argv[0], .timeout_s = 600};
     const struct option table[] = {
@@ -89,3 +89,7 @@ int cmd_backup(int argc, char **argv)
     while (strcmp(v->name, argv[1]) != 0) v++;
     return v->run(&q);
 }
+
+static const struct subcommand backup_subcommand = {
+    "backup", cmd_backup, HELP_PROTECT, "Create, list, verify and prune backups", .before = "key"};
+EXTENSION_ADD(subcommands, backup_subcommand);

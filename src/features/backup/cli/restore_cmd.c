@@ -337,7 +337,7 @@ static int check_newest(const struct restore_args *args, const struct catalog *c
     return EXIT_DONE;
 }
 
-int cmd_restore(int argc, char **argv)
+static int cmd_restore(int argc, char **argv)
 {
     struct restore_args args = {.memory_mib = MEMORY_DEFAULT_MIB};
     struct backup_source source = {0};
@@ -360,3 +360,7 @@ int cmd_restore(int argc, char **argv)
     backup_source_close(&source);
     return status;
 }
+
+static const struct subcommand restore_subcommand = {
+    "restore", cmd_restore, HELP_PROTECT, "Restore a backup to a point in time", .before = "key"};
+EXTENSION_ADD(subcommands, restore_subcommand);

@@ -210,7 +210,7 @@ static int run_verb(const char *command, const char *verb, const struct standby_
     return strcmp(verb, "forget") == 0 ? forget(a) : show_status(a);
 }
 
-int cmd_standby(int argc, char **argv)
+static int cmd_standby(int argc, char **argv)
 {
     struct standby_args a = {.timeout_s = 120};
     const struct option table[] = {
@@ -241,3 +241,8 @@ int cmd_standby(int argc, char **argv)
     if (arg_count > 1) return cli_usage(argv[0], "unexpected argument '%s'", argv[2]);
     return run_verb(argv[0], argv[1], &a);
 }
+
+static const struct subcommand standby_subcommand = {
+    "standby", cmd_standby, HELP_PROTECT, "Show the lag of a standby cluster, or promote it",
+    .before = "key"};
+EXTENSION_ADD(subcommands, standby_subcommand);

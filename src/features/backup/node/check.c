@@ -86,7 +86,7 @@ static void note_damage(struct backup_coordinator *c)
 /* Returns the time in which the newest restore point should be read at least once. */
 static int64_t period_ms(const struct node *n)
 {
-    int64_t ms = 1000 * setting_number(n, SETTING_BACKUP_FULL_INTERVAL_S);
+    int64_t ms = 1000 * setting_number(n, backup_setting(SETTING_BACKUP_FULL_INTERVAL_S));
     return ms && ms < PERIOD_MS_MAX ? ms : PERIOD_MS_MAX;
 }
 
@@ -322,7 +322,7 @@ void check_tick(struct backup_coordinator *c)
     /* No time counts against the check while it has nothing new to read, or is turned off. */
     if (!k->progress.since_ms || !c->view.restorable.id || may_slow_down(c) ||
         coordinator_is_future(c, k->progress.since_ms) ||
-        !setting_number(n, SETTING_BACKUP_CHECK_RATE))
+        !setting_number(n, backup_setting(SETTING_BACKUP_CHECK_RATE)))
         k->progress.since_ms = backup_now_ms(n);
     save_progress(k, n);
     if (c->claimed && c->view.restorable.id && !check_has_failed(c)) check_keys(c);
@@ -330,7 +330,7 @@ void check_tick(struct backup_coordinator *c)
         k->error[0] = 0;
         return;
     }
-    int64_t rate = setting_number(n, SETTING_BACKUP_CHECK_RATE);
+    int64_t rate = setting_number(n, backup_setting(SETTING_BACKUP_CHECK_RATE));
     if (rate != k->rate) k->patrol_at = 0;
     k->rate = rate;
     j->patrols = rate && node_due(n, k->patrol_at);

@@ -1,7 +1,7 @@
 /* The table of the backup feature (backup.h), with its commands and its fields in INFO and in the
  * status. */
 #include "features/backup/node/coordinator.h"
-#include "features/features.h"
+#include "node/core/feature.h"
 #include "node/frontend/client_bus.h"
 #include "node/frontend/server_commands.h"
 #include "node/replica/log_hooks.h"
@@ -179,7 +179,7 @@ static const struct log_hooks log_hooks = {
     .drop_log = backup_drop_log,
 };
 
-const struct feature backup_feature = {
+static const struct feature backup_feature = {
     .init = backup_init,
     .free = backup_free,
     .tick = backup_tick,
@@ -191,4 +191,6 @@ const struct feature backup_feature = {
     .put_status = put_status,
     .log = &log_hooks,
     .archive_tickets = backup_archive_tickets,
+    .diagnose_last = backup_diagnose,
 };
+EXTENSION_ADD(features, backup_feature);

@@ -490,7 +490,7 @@ static bool postpones_full(const struct backup_coordinator *c)
     const struct node *n = c->backup->node;
     const struct catalog_full *f = &c->view.restorable;
     const struct ring_erasure *e = &n->ring.erasure;
-    int64_t interval_ms = 1000 * setting_number(n, SETTING_BACKUP_FULL_INTERVAL_S);
+    int64_t interval_ms = 1000 * setting_number(n, backup_setting(SETTING_BACKUP_FULL_INTERVAL_S));
     return f->id && backup_now_ms(n) < f->began_ms + FULL_POSTPONED_INTERVALS_MAX * interval_ms &&
            coordinator_log_cost_bytes(c, c->view.status.last_index - f->id) < f->base_bytes / 2 &&
            !erasure_awaits_base(e, f);
@@ -509,7 +509,7 @@ static bool full_is_due(const struct backup_coordinator *c)
 {
     const struct node *n = c->backup->node;
     const struct catalog_view *v = &c->view;
-    int64_t interval_ms = 1000 * setting_number(n, SETTING_BACKUP_FULL_INTERVAL_S);
+    int64_t interval_ms = 1000 * setting_number(n, backup_setting(SETTING_BACKUP_FULL_INTERVAL_S));
     if (v->status.pending_full || !has_all_cursors(v)) return false;
     if (v->status.needs_full) return true;
     /* Each full backup gets a restore point before the next one begins. */
@@ -577,7 +577,8 @@ static bool skips_idle_round(struct backup_coordinator *c)
 static uint32_t fulls_to_keep(const struct backup_coordinator *c, uint32_t intervals)
 {
     const struct node *n = c->backup->node;
-    uint64_t interval_ms = 1000 * (uint64_t)setting_number(n, SETTING_BACKUP_FULL_INTERVAL_S);
+    uint64_t interval_ms =
+        1000 * (uint64_t)setting_number(n, backup_setting(SETTING_BACKUP_FULL_INTERVAL_S));
     uint64_t index_ms = IDLE_ROUNDS_PER_INDEX * backup_interval(n) / MS;
     uint64_t end_index = c->view.status.last_index;
     int64_t end_ms = backup_now_ms(n);

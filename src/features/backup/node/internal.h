@@ -9,10 +9,14 @@
 #include "features/backup/archive/data_object.h"
 #include "features/backup/node/message.h"
 #include "features/backup/node/retention.h"
-#include "features/features.h"
+#include "node/core/feature.h"
 #include "node/core/settings.h"
 #include "node/groups/groups.h"
 #include "node/core/rtt.h"
+#include "features/backup/node/settings.h"
+
+EXTENSION_DECLARE(features, backup_feature);
+#define FEATURE_BACKUP FEATURE_ID(backup_feature)
 
 /* The last poll that this node accepted. */
 struct backup_claim {
@@ -112,7 +116,7 @@ static inline bool same_entry(struct paxos_id a, struct paxos_id b)
 
 static inline uint64_t backup_interval(const struct node *n)
 {
-    return (uint64_t)setting_number(n, SETTING_BACKUP_POINT_INTERVAL_MS) * MS;
+    return (uint64_t)setting_number(n, backup_setting(SETTING_BACKUP_POINT_INTERVAL_MS)) * MS;
 }
 /* Returns a timeout of some intervals, each of which counts as at least 200 ms, plus the time that
  * messages to distant nodes need. */
@@ -215,5 +219,8 @@ uint64_t ship_base_order(const struct backup *b);
 /* These functions discard the running order, if any. No pool thread may be using it. */
 void ship_log_free(struct backup *b);
 void ship_base_free(struct backup *b);
+
+/* Adds the findings of `synod doctor` (findings.c). */
+void backup_diagnose(struct node *n, struct diagnosis *d);
 
 #endif

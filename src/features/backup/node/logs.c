@@ -147,7 +147,7 @@ static uint64_t position_needed(struct backup *b, uint32_t id, uint32_t group, u
     const struct log_cursor *cursor = map_get(&b->logs.oldest, group);
     uint64_t needed = wal_first(n->wal, id);
     if (cursor && cursor->entry.position > needed) needed = cursor->entry.position;
-    uint64_t limit = (uint64_t)setting_number(n, SETTING_BACKUP_LOG_LIMIT);
+    uint64_t limit = (uint64_t)setting_number(n, backup_setting(SETTING_BACKUP_LOG_LIMIT));
     needed = first_within(n, id, needed, last, limit);
     uint64_t spare = spare_bytes(b, cursor);
     uint64_t kept = spare ? first_within(n, id, needed, last, spare) : UINT64_MAX;

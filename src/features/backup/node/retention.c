@@ -3,6 +3,7 @@
 #include "node/cluster/cluster.h"
 #include "node/core/settings.h"
 #include "ring/parameters.h"
+#include "features/backup/node/settings.h"
 
 #include <stdio.h>
 
@@ -14,7 +15,7 @@ static bool parse_record(struct parameter p, int64_t *node, int64_t *seconds)
     size_t prefix = strlen(PARAMETER_RETENTION_PREFIX);
     return bytes_starts_with(p.name, PARAMETER_RETENTION_PREFIX) &&
            bytes_to_i64(bytes_of(p.name.data + prefix, p.name.size - prefix), node) &&
-           setting_parse(&setting_table[SETTING_BACKUP_RETENTION_S], p.value, seconds, NULL);
+           setting_parse(&backup_settings[SETTING_BACKUP_RETENTION_S], p.value, seconds, NULL);
 }
 
 static struct reader cluster_parameters(const struct node *n)
@@ -35,7 +36,8 @@ static bool is_member(const struct node *n, int64_t node)
 static void list_changes(const struct node *n, bool removes_former, struct buf *set,
                          struct buf *removed)
 {
-    const struct setting_value *v = &n->cluster.settings->value[SETTING_BACKUP_RETENTION_S];
+    const struct setting_value *v =
+        &n->cluster.settings->value[backup_setting(SETTING_BACKUP_RETENTION_S)];
     bool wanted = n->config.backup_store, recorded = false;
     struct parameter p;
     int64_t node, seconds;
@@ -84,11 +86,11 @@ void retention_record_tick(struct node *n, struct retention_record *r)
 
 static int64_t longest_retention_s(const struct node *n)
 {
-    int64_t longest = setting_number(n, SETTING_BACKUP_RETENTION_S), node, seconds;
+    int64_t longest = setting_number(n, backup_setting(SETTING_BACKUP_RETENTION_S)), node, seconds;
     struct parameter p;
     for (struct reader r = cluster_parameters(n); parameters_next(&r, &p);)
         if (parse_record(p, &node, &seconds) &&
-            setting_crosses_bound(&setting_table[SETTING_BACKUP_RETENTION_S], longest, seconds))
+            setting_crosses_bound(&backup_settings[SETTING_BACKUP_RETENTION_S], longest, seconds))
             longest = seconds;
     return longest;
 }
@@ -98,7 +100,8 @@ static int64_t longest_retention_s(const struct node *n)
  * option counts too, so that a client cannot turn this rule off. */
 struct retention retention_of(const struct node *n)
 {
-    const struct setting_value *v = &n->cluster.settings->value[SETTING_BACKUP_FULL_INTERVAL_S];
+    const struct setting_value *v =
+        &n->cluster.settings->value[backup_setting(SETTING_BACKUP_FULL_INTERVAL_S)];
     int64_t retention_s = longest_retention_s(n), interval_s = v->number;
     if (v->own_number && (!interval_s || v->own_number < interval_s)) interval_s = v->own_number;
     int64_t fulls = interval_s ? retention_s / interval_s : 0;

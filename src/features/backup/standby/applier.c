@@ -12,6 +12,7 @@
 #include "redis/internal/participant.h"
 #include "shard/effects.h"
 #include "shard/entry.h"
+#include "features/backup/node/settings.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -118,7 +119,7 @@ bool applier_open_archive(struct node *n, const char *source, const char *endpoi
 
 static uint64_t interval(const struct node *n)
 {
-    return (uint64_t)setting_number(n, SETTING_BACKUP_POINT_INTERVAL_MS) * MS;
+    return (uint64_t)setting_number(n, backup_setting(SETTING_BACKUP_POINT_INTERVAL_MS)) * MS;
 }
 
 static size_t step_bytes(const struct node *n)

@@ -11,6 +11,7 @@
 #include "node/core/settings.h"
 #include "features/backup/standby/applier.h"
 #include "node/frontend/pubsub/pubsub_bus.h"
+#include "features/backup/node/settings.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -165,7 +166,8 @@ static void retire(struct node *n, struct retirement mark, uint64_t revision_min
 /* A dead command must not keep the primary from writing. */
 static bool yield_has_expired(struct node *n)
 {
-    uint64_t interval = (uint64_t)setting_number(n, SETTING_BACKUP_POINT_INTERVAL_MS) * MS;
+    uint64_t interval =
+        (uint64_t)setting_number(n, backup_setting(SETTING_BACKUP_POINT_INTERVAL_MS)) * MS;
     if (n->now < leader_of(n)->revision_at + YIELD_TIMEOUT_NS + 3 * interval) return false;
     node_log(n, LOG_LEVEL_WARN,
              "standby: resuming writes, because the promotion of the standby has not continued");

@@ -11,10 +11,13 @@
 #define SYNOD_FEATURES_BACKUP_STANDBY_PROMOTION_H
 
 #include "features/backup/standby/retirement.h"
-#include "features/features.h"
+#include "node/core/feature.h"
 #include "features/backup/standby/step_check.h"
 #include "node/frontend/server_commands.h"
 #include "features/backup/standby/role.h"
+
+EXTENSION_DECLARE(features, standby_feature);
+#define FEATURE_STANDBY FEATURE_ID(standby_feature)
 
 #define PROMOTION_ERROR_BYTES sizeof(struct object_error)
 

@@ -30,7 +30,7 @@ static void note_command(struct group *g, const struct command *cmd, const struc
     promotion_note_command(g->node, cmd);
 }
 
-const struct feature standby_feature = {
+static const struct feature standby_feature = {
     .init = standby_init,
     .free = standby_free,
     .tick = standby_tick,
@@ -44,3 +44,4 @@ const struct feature standby_feature = {
     .is_copy = promotion_is_copy,
     .rejects_reads = promotion_rejects_reads,
 };
+EXTENSION_ADD(features, standby_feature);

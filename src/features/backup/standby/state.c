@@ -488,7 +488,7 @@ static void standby_adopt(struct view *v, const struct cmd_args *a, struct reply
             "cluster", "synod 0.11", "O(N) for N bytes", summary, "", .kind = CMD_IS_FOLLOW_STEP   \
     }
 
-const struct command standby_commands[] = {
+static const struct command commands[] = {
     STANDBY("role-get", 3, CMD_READONLY, role_get, "Returns the cluster's role in a promotion"),
     STANDBY("role-set", -5, CMD_WRITE, role_set, "Performs one step of a promotion"),
     STANDBY("standby-adopt", 3, CMD_WRITE, standby_adopt,
@@ -507,4 +507,6 @@ const struct command standby_commands[] = {
      .summary = "Deletes a page of a standby's rows before a reload", .syntax = "",
      .kind = CMD_IS_FOLLOW_STEP},
 };
-const size_t standby_command_count = COUNT_OF(standby_commands);
+static const size_t command_count = COUNT_OF(commands);
+static const struct command_rows standby_section = {commands, &command_count};
+EXTENSION_ADD(commands, standby_section);

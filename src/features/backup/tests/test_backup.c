@@ -15,6 +15,7 @@
 #include "node/core/settings.h"
 #include "node/groups/groups.h"
 #include "ring/parameters.h"
+#include "features/backup/node/settings.h"
 
 #define MOMENTS_MAX 32
 
@@ -794,7 +795,8 @@ TEST(the_longest_retention_of_any_node_counts_even_while_that_node_is_down)
     AWAIT(&t, status(&t)->state == BACKUP_RUNNING);
     write_keys(&t, 5);
     command(&t, "CONFIG SET backup-retention-seconds 1");
-    assert_int_equal(setting_number(t.c.member[2].node, SETTING_BACKUP_RETENTION_S), 1000);
+    assert_int_equal(setting_number(t.c.member[2].node, backup_setting(SETTING_BACKUP_RETENTION_S)),
+                     1000);
     for (uint32_t i = 0; i < 3; i++) cluster_kill(&t.c, i);
     for (uint32_t i = 0; i < 2; i++) cluster_start(&t.c, i);
     cluster_settle(&t.c);

@@ -262,3 +262,8 @@ int cmd_export(int argc, char **argv)
     mem_free(e);
     return status;
 }
+
+static const struct subcommand export_subcommand = {
+    "export", cmd_export, HELP_TRANSFER,
+    "Write a consistent copy of the database to a Redis dump (RDB) file", .before = "completion"};
+EXTENSION_ADD(subcommands, export_subcommand);

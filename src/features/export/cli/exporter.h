@@ -66,4 +66,7 @@ static inline bool exporter_is_done(const struct exporter *x)
 uint32_t exporter_progress(const struct exporter *x);
 void exporter_deinit(struct exporter *x);
 
+/* Runs `synod export` (cli/commands.h). */
+int cmd_export(int argc, char **argv);
+
 #endif

@@ -13,10 +13,13 @@
 #ifndef SYNOD_FEATURES_FEEDS_NODE_FEED_OUTBOX_H
 #define SYNOD_FEATURES_FEEDS_NODE_FEED_OUTBOX_H
 
-#include "features/features.h"
+#include "node/core/feature.h"
 #include "node/replica/leader_hooks.h"
 #include "features/feeds/event.h"
 #include "features/feeds/readers.h"
+
+EXTENSION_DECLARE(features, feeds_feature);
+#define FEATURE_FEEDS FEATURE_ID(feeds_feature)
 
 /* The feature's state for the node: the outboxes of its leaders, and counters for INFO. */
 struct feed_totals {

@@ -148,7 +148,7 @@ static const struct leader_hooks leader = {
 
 static const struct feature_info info[] = {{"Feeds", put_info}, {0}};
 
-const struct feature feeds_feature = {
+static const struct feature feeds_feature = {
     .init = feeds_init,
     .free = feeds_free,
     .commands = commands,
@@ -156,4 +156,6 @@ const struct feature feeds_feature = {
     .leader = &leader,
     .internal_command_ran = feed_outbox_note_catalog,
     .needs_disk_space = feed_sink_needs_disk_space,
+    .diagnose_last = feeds_diagnose,
 };
+EXTENSION_ADD(features, feeds_feature);

@@ -21,4 +21,9 @@ void feed_reader_stats_tick(struct feed_outbox *o);
 /* Appends the INFO fields about readers, which only the leader of group 0 counts. */
 void feed_reader_stats_put_info(const struct node *n, struct fields *out);
 
+struct diagnosis;
+struct node;
+/* Adds the findings of `synod doctor` (findings.c). */
+void feeds_diagnose(struct node *n, struct diagnosis *d);
+
 #endif

@@ -273,7 +273,7 @@ static int parse(struct job_command *q, int argc, char **argv, int *count)
     return options_parse(&options, argc, argv, count);
 }
 
-int cmd_job(int argc, char **argv)
+static int cmd_job(int argc, char **argv)
 {
     struct job_command q = {.typed = argv[0], .rows = ROWS_DEFAULT, .arg = argv + 2};
     struct retry_client client;
@@ -290,3 +290,8 @@ int cmd_job(int argc, char **argv)
     retry_client_close(&client);
     return status;
 }
+
+static const struct subcommand job_subcommand = {
+    "job", cmd_job, HELP_DATA, "Run map-reduce jobs and aggregate queries inside the cluster",
+    .before = "lock"};
+EXTENSION_ADD(subcommands, job_subcommand);

@@ -53,7 +53,7 @@ static void put_info(struct node *n, uint8_t db, struct fields *out)
 
 static const struct feature_info info[] = {{"Jobs", put_info}, {0}};
 
-const struct feature jobs_feature = {
+static const struct feature jobs_feature = {
     .init = init,
     .stop = tasks_free,
     .free = free_state,
@@ -67,3 +67,4 @@ const struct feature jobs_feature = {
     .needs_disk_space = job_needs_disk_space,
     .fill_report = fill_report,
 };
+EXTENSION_ADD(features, jobs_feature);

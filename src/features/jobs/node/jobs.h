@@ -22,9 +22,12 @@
 #define SYNOD_FEATURES_JOBS_NODE_JOBS_H
 
 #include "node/frontend/server_commands.h"
-#include "features/features.h"
+#include "node/core/feature.h"
 #include "features/jobs/job_state.h"
 #include "features/jobs/spec.h"
+
+EXTENSION_DECLARE(features, jobs_feature);
+#define FEATURE_JOBS FEATURE_ID(jobs_feature)
 
 struct jobs_state {
     struct jobs *jobs;   /* the jobs that this node owns, and JOB commands (internal.h) */

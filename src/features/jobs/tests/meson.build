@@ -1,4 +1,4 @@
-job_worker = executable('job_worker', 'job_worker.c', dependencies: worker_dep)
+job_worker = executable('job_worker', 'job_worker.c', link_whole: [task_worker_lib, worker_lib], dependencies: task_dep)
 job_test = unit_test + {'depends': job_worker,
   'env': {'JOB_WORKER': job_worker.full_path(), 'SOURCE_ROOT': meson.project_source_root()}}
 
@@ -6,9 +6,9 @@ job_test = unit_test + {'depends': job_worker,
 # fixtures collide.
 foreach name, part : {
   'unit_parts': [['test_aggregate.c', 'test_engine.c', 'test_sorter.c', 'test_spec.c', 'test_spill_file.c', 'test_state.c',
-    'test_values.c', 'test_worker.c'], [declare_dependency(sources: ['job_world.c', 'worker_rig.c']), worker_dep, cmocka, libm]],
+    'test_values.c', 'test_worker.c'], [declare_dependency(sources: ['job_world.c', 'worker_rig.c']), task_dep, cmocka, libm]],
   'unit_view': [['test_job_commands.c'], [node_extensions, world_dep]],
-  'unit_cli': [['test_job_view.c'], [cli_dep, node_dep, cmocka]],
+  'unit_cli': [['test_job_view.c'], [declare_dependency(link_with: jobs_cli_lib), node_features, cli_dep, cmocka]],
   'unit': [['test_job.c', 'test_job_rows.c', 'test_job_wire.c'], cluster_dep],
 }
   program = executable(name, part[0], dependencies: part[1])

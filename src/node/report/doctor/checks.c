@@ -3,23 +3,13 @@
 #include "node/report/doctor/doctor.h"
 #include "base/array.h"
 #include "base/quantity.h"
-#include "node/core/settings.h"
 #include "node/groups/flush.h"
 
-#include <jansson.h>
+#include <stdlib.h>
 
-#define DAY_S                  86400
-#define BACKUP_AGE_S_MAX       60
-#define CLOCK_SKEW_MS_MAX      1000
-#define CLOCK_AHEAD_MS_MAX     10000
-#define TOKENS_ADVICE_PERCENT  70 /* just below the level from which replies are dropped */
-#define TOKENS_WARNING_PERCENT 90
-
-static void detail_from_info(struct diagnosis *d, const char *field)
-{
-    struct bytes text = doctor_info_text(d, field);
-    doctor_detail(d, "%.*s", (int)text.size, (const char *)text.data);
-}
+#define DAY_S              86400
+#define CLOCK_SKEW_MS_MAX  1000
+#define CLOCK_AHEAD_MS_MAX 10000
 
 /* ---- disk ---- */
 
@@ -50,99 +40,6 @@ static void check_compaction(struct diagnosis *d)
                    "compaction is %s behind, so writes are limited to %s per second",
                    quantity_size_text((int64_t)bytes, debt),
                    quantity_size_text((int64_t)flush_pace_bytes(bytes), pace));
-}
-
-/* ---- backup ---- */
-
-static void check_restore_point(struct diagnosis *d)
-{
-    char age[24];
-    int64_t age_s = doctor_info(d, "backup_last_point_age_seconds");
-    int64_t age_s_max = 3 * setting_number(d->node, SETTING_BACKUP_POINT_INTERVAL_MS) / 1000;
-    bool failing = doctor_info(d, "backup_failing"),
-         exists = doctor_info(d, "backup_last_point_ms");
-    bool outage = doctor_has(d, FINDING_OUTAGE) || !d->node->lifecycle.active;
-    enum finding_kind kind = outage ? FINDING_BACKUP_OUTAGE : FINDING_BACKUP_FAILING;
-    if (age_s_max < BACKUP_AGE_S_MAX) age_s_max = BACKUP_AGE_S_MAX;
-    snprintf(d->passed[CHECK_BACKUP], sizeof *d->passed, "the newest restore point is %s old",
-             quantity_time_text(age_s, age));
-    if (doctor_info(d, "backup_damaged"))
-        doctor_add(d, FINDING_BACKUP_DAMAGED, SEVERITY_CRITICAL, 0,
-                   "the newest restore point cannot be restored");
-    else if (!exists && outage)
-        doctor_add(d, kind, SEVERITY_UNCHECKED, 0,
-                   "the nodes know of no restore point during the outage; `synod backup list` "
-                   "reads the target itself");
-    else if (!exists && failing)
-        doctor_add(d, kind, SEVERITY_CRITICAL, 0, "there is no restore point");
-    else if (!exists)
-        doctor_add(d, FINDING_BACKUP_PENDING, SEVERITY_WARNING, 0, "there is no restore point yet");
-    else if (age_s > age_s_max)
-        doctor_add(d, kind, SEVERITY_CRITICAL, 0, "the newest restore point is %s old", age);
-    else if (failing)
-        doctor_add(d, kind, SEVERITY_WARNING, 0, "the backup is failing");
-    else
-        return;
-    detail_from_info(d, "backup_last_error");
-}
-
-static void check_standby(struct diagnosis *d)
-{
-    char lag[24], *text = d->passed[CHECK_BACKUP];
-    int64_t lag_s = doctor_info(d, "standby_lag_ms") / 1000;
-    snprintf(text, sizeof *d->passed, "this cluster is not the primary, and is %s behind",
-             quantity_time_text(lag_s, lag));
-    if (lag_s <= BACKUP_AGE_S_MAX && !doctor_info(d, "standby_failing")) return;
-    struct finding *f =
-        doctor_add(d, FINDING_STANDBY_BEHIND,
-                   lag_s > BACKUP_AGE_S_MAX ? SEVERITY_CRITICAL : SEVERITY_WARNING, 0, "%s", text);
-    if (doctor_has(d, FINDING_DISK_FULL)) f->remedy = FINDING_STANDBY_DISK;
-    detail_from_info(d, "standby_last_error");
-}
-
-static void check_backup(struct diagnosis *d)
-{
-    if (doctor_info(d, "standby_read_only")) return check_standby(d);
-    if (doctor_info(d, "backup_enabled"))
-        check_restore_point(d);
-    else
-        doctor_add(d, FINDING_BACKUP_OFF, SEVERITY_ADVICE, 0,
-                   "backups are off, and replicas do not protect against a mistaken delete");
-    if (doctor_info(d, "backup_check_behind"))
-        doctor_add(d, FINDING_BACKUP_UNVERIFIED, SEVERITY_WARNING, 0,
-                   "the check of the backup cannot keep up, so damage may go unnoticed");
-}
-
-/* ---- erasure and tokens ---- */
-
-static void check_erasure(struct diagnosis *d)
-{
-    const json_t *causes = json_object_get(json_object_get(d->cluster, "erasure"), "causes");
-    const char *cause = json_string_value(json_object_get(json_array_get(causes, 0), "text"));
-    if (doctor_number(d, "erasure", "overdue"))
-        doctor_add(d, FINDING_ERASURE_OVERDUE, SEVERITY_WARNING, 0,
-                   "the disks may have deleted data that is older than "
-                   "deleted-data-max-age-seconds");
-    else if (!strcmp(doctor_text(d, "erasure", "state"), "waiting"))
-        doctor_add(d, FINDING_ERASURE_WAITING, SEVERITY_ADVICE, 0,
-                   "an erasure of deleted data is waiting");
-    else
-        return;
-    if (cause) doctor_detail(d, "%s", cause);
-}
-
-static void check_tokens(struct diagnosis *d, bool of_user)
-{
-    int64_t bytes = doctor_number(d, "tokens", of_user ? "user_bytes" : "bytes");
-    int64_t bytes_max = doctor_number(d, "tokens", of_user ? "user_bytes_max" : "bytes_max");
-    double percent = bytes_max ? 100.0 * (double)bytes / (double)bytes_max : 0;
-    if (percent < TOKENS_ADVICE_PERCENT) return;
-    doctor_add(d, of_user ? FINDING_TOKEN_USER_LIMIT : FINDING_TOKEN_LIMIT,
-               percent < TOKENS_WARNING_PERCENT ? SEVERITY_ADVICE : SEVERITY_WARNING, 0,
-               "%s tokens use %.0f%% of %s; new ones are refused from 100%%",
-               of_user ? "one user's" : "idempotency", percent,
-               of_user ? "token-user-max-bytes" : "token-max-bytes");
-    if (of_user) doctor_detail(d, "%s", doctor_text(d, "tokens", "user"));
 }
 
 /* ---- passwords and TLS ---- */
@@ -231,49 +128,12 @@ static void check_errors(struct diagnosis *d)
             doctor_add(d, rules[i].kind, SEVERITY_WARNING, d->self, "%s", rules[i].text);
 }
 
-/* ---- edge sites ---- */
-
-/* Only one node has the figures of the sites. */
-static void check_sites(struct diagnosis *d)
-{
-    long long sites = doctor_info(d, "sites"), late = doctor_info(d, "sites_late");
-    long long stopped = doctor_info(d, "sites_stopped"), gaps = doctor_info(d, "sites_gaps");
-    if (stopped)
-        doctor_add(d, FINDING_LINK_STOPPED, SEVERITY_WARNING, 0, "%lld of %lld links have stopped",
-                   stopped, sites);
-    if (late)
-        doctor_add(d, FINDING_LINK_LATE, SEVERITY_WARNING, 0,
-                   "%lld of %lld links are more than a minute late", late, sites);
-    if (gaps)
-        doctor_add(d, FINDING_LINK_GAPS, SEVERITY_ADVICE, 0,
-                   "the links have recorded %lld gaps, which SYNOD SITES shows", gaps);
-}
-
-static void check_readers(struct diagnosis *d)
-{
-    struct bytes slowest = doctor_info_text(d, "feed_slowest_reader");
-    long long late = doctor_info(d, "feed_readers_late");
-    if (!late) return;
-    doctor_add(
-        d, FINDING_READER_LATE, SEVERITY_WARNING, 0,
-        "%lld of %lld readers of feeds, such as links and mirrors, are more than a minute late",
-        late, (long long)doctor_info(d, "feed_readers"));
-    doctor_detail(d, "the slowest feed and reader: %.*s", (int)slowest.size,
-                  (const char *)slowest.data);
-}
-
 void doctor_check_rest(struct diagnosis *d)
 {
     check_disk(d);
     check_compaction(d);
-    check_backup(d);
-    check_erasure(d);
-    check_tokens(d, false);
-    check_tokens(d, true);
     check_passwords(d);
     check_tls(d);
     check_clocks(d);
     check_errors(d);
-    check_sites(d);
-    check_readers(d);
 }

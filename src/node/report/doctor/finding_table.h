@@ -99,33 +99,6 @@
       "Enlarge the disk, or remove other files from it. A standby rejects deletes, and must " \
       "store the primary's earlier writes before it can apply the primary's deletes.") \
     \
-    X(BACKUP_OFF, BACKUP, VIEW, \
-      "Start every node with `--backup-target` (docs/how-to/back-up.md).") \
-    X(BACKUP_PENDING, BACKUP, VIEW, "Wait for the full backup, which `synod status` shows.") \
-    X(BACKUP_FAILING, BACKUP, VIEW, \
-      "Check that every node can write to the backup target, and that it has free space.") \
-    X(BACKUP_OUTAGE, BACKUP, VIEW, \
-      "End the outage first, because a restore point needs every group.") \
-    X(BACKUP_DAMAGED, BACKUP, VIEW, \
-      "Find out what changes the target, and run `synod backup verify --from TARGET`. A new " \
-      "full backup starts by itself.") \
-    X(BACKUP_UNVERIFIED, BACKUP, VIEW, \
-      "Run `CONFIG SET backup-check-rate auto`. If the target is too slow for that, raise " \
-      "`backup-full-interval-seconds`.") \
-    X(STANDBY_BEHIND, BACKUP, VIEW, \
-      "Check that the primary's backup works, and that every node here can read it. " \
-      "`synod standby status` has the details.") \
-    \
-    X(ERASURE_WAITING, ERASURE, VIEW, \
-      "Remove what holds the erasure back. `synod status` names all of it.") \
-    X(ERASURE_OVERDUE, ERASURE, VIEW, \
-      "Remove what holds the erasure back. `synod status` names all of it.") \
-    \
-    X(TOKEN_LIMIT, TOKENS, VIEW, \
-      "Give tokens a shorter lifetime with PXAT, or run `CONFIG SET token-max-bytes SIZE`.") \
-    X(TOKEN_USER_LIMIT, TOKENS, VIEW, \
-      "Give tokens a shorter lifetime with PXAT, or run `CONFIG SET token-user-max-bytes SIZE`.") \
-    \
     X(NO_PASSWORD, PASSWORDS, OWN, \
       "Run `CONFIG SET requirepass PASSWORD`, or replace the default user " \
       "(docs/how-to/secure.md).") \
@@ -199,18 +172,7 @@
       "Add nodes or lanes, and spread the clients' connections over them.") \
     X(SPLIT_REVERTED, SHARDING, VIEW, \
       "Spread the clients' connections over all nodes, or use clients that route by slot. " \
-      "`synod set groups auto` allows another attempt.") \
-    \
-    X(LINK_STOPPED, SITES, OWN, \
-      "`synod link --status --to HOST:PORT` names the links and their errors. Resolve each " \
-      "error, and start the link again.") \
-    X(LINK_LATE, SITES, OWN, \
-      "`synod link --status --to HOST:PORT` names the links. Start each link, or repair its " \
-      "network.") \
-    X(READER_LATE, SITES, OWN, \
-      "Start the link or the mirror again, or resolve the error in its log. `FEED READERS feed` " \
-      "lists all readers. Remove one that is gone for good with `FEED FORGET feed reader`.") \
-    X(LINK_GAPS, SITES, OWN, NULL)
+      "`synod set groups auto` allows another attempt.")
 /* clang-format on */
 
 #endif
