@@ -107,7 +107,7 @@ struct engine_rocks {
     uint32_t files_max;       /* The number of SSTs that may stay open. */
     uint64_t nowait_after_ms; /* Until then, rocks_get_paged reads only the block cache. */
     uint32_t reserve_bytes;
-    uint64_t reserve_owed_bytes;                        /* The size that reserve_repay restores. */
+    uint64_t reserve_owed_bytes; /* The size that rocks_reserve_repay restores. */
     rocksdb_readoptions_t *read_cached, *read_blocking; /* Options for point reads. */
     rocksdb_ingestexternalfileoptions_t *ingest_options;
     rocksdb_envoptions_t *env_options;
@@ -142,7 +142,7 @@ struct engine_rocks {
     _Atomic uint64_t suspect; /* The number of an SST in which a read has failed, or 0. */
     pthread_mutex_t lock;     /* Protects the fields below. */
     uint64_t file_number, ingests, misses, errors, scrubbed;
-    uint64_t key_bytes; /* The uncompressed size of all stored keys (store_measure). */
+    uint64_t key_bytes; /* The uncompressed size of all stored keys (rocks_store_measure). */
     uint64_t damaged[ROCKS_DAMAGED_MAX]; /* Numbers of the damaged SST files. */
     uint32_t damaged_count;
     struct bypass *_Atomic bypass; /* The result of the last complete salvage, or NULL. */
@@ -161,7 +161,7 @@ struct engine_iter {
     struct buf stored_lo, stored_hi; /* The part of the range that lies in `span`. */
     bool reverse, started, block;
     struct bypass *bypass;         /* May be NULL. */
-    bool ignores_damage;           /* See iter_make_intact. */
+    bool ignores_damage;           /* See rocks_iter_make_intact. */
     bool ends_at_damage;           /* The stored range was cut short by the bypass. */
     struct buf joined_key, joined; /* The current row, if it is divided. */
     bool from_snapshot; /* Reads an engine snapshot, typically for a background computation. */
@@ -196,16 +196,16 @@ static uint32_t damaged_find(const struct engine_rocks *r, uint64_t file)
 
 /* Returns the number of the file in which a read has failed, or 0. RocksDB reports it only in the
  * text of its error. */
-static uint64_t file_of_error(const char *text)
+static uint64_t rocks_file_of_error(const char *text)
 {
     const char *name = strstr(text, ".sst");
     while (name && name > text && name[-1] >= '0' && name[-1] <= '9') name--;
     return name ? strtoull(name, NULL, 10) : 0;
 }
 
-static void note_suspect(struct engine_rocks *r, const char *text)
+static void rocks_note_suspect(struct engine_rocks *r, const char *text)
 {
-    uint64_t file = file_of_error(text);
+    uint64_t file = rocks_file_of_error(text);
     pthread_mutex_lock(&r->lock);
     if (file && damaged_find(r, file) == r->damaged_count && r->damaged_count < ROCKS_DAMAGED_MAX)
         r->suspect = file;
@@ -235,16 +235,16 @@ static enum engine_result rocks_read_error(struct engine_rocks *r, const char *o
         pthread_mutex_unlock(&r->lock);
     } else {
         rocks_note_error(r, operation, take_text);
-        note_suspect(r, take_text);
+        rocks_note_suspect(r, take_text);
     }
     rocksdb_free(take_text);
     return result;
 }
 
-static void compaction_failed(void *ctx, const char *text)
+static void rocks_compaction_failed(void *ctx, const char *text)
 {
     rocks_note_error(ctx, "compact", text);
-    note_suspect(ctx, text);
+    rocks_note_suspect(ctx, text);
 }
 
 static int rocks_write_error(struct engine_rocks *r, char *take_text)
@@ -262,23 +262,23 @@ static int rocks_write_error(struct engine_rocks *r, char *take_text)
 
 /* ---- bypassing damaged files ---- */
 
-static struct bypass *bypass_share(struct bypass *b)
+static struct bypass *rocks_bypass_share(struct bypass *b)
 {
     if (b) b->references++;
     return b;
 }
 
 /* Call it before the state to be read is chosen. Returns NULL if the store has no bypass. */
-static struct bypass *bypass_hold(struct engine_rocks *r)
+static struct bypass *rocks_bypass_hold(struct engine_rocks *r)
 {
     if (!r->bypass) return NULL;
     pthread_mutex_lock(&r->lock);
-    struct bypass *b = bypass_share(r->bypass);
+    struct bypass *b = rocks_bypass_share(r->bypass);
     pthread_mutex_unlock(&r->lock);
     return b;
 }
 
-static void bypass_release(struct bypass *b)
+static void rocks_bypass_release(struct bypass *b)
 {
     if (!b || --b->references) return;
     rocks_files_free(b->files);
@@ -286,11 +286,11 @@ static void bypass_release(struct bypass *b)
     mem_free(b);
 }
 
-static struct bypass *bypass_new(const struct rocks_salvage *scan)
+static struct bypass *rocks_bypass_new(const struct rocks_salvage *scan)
 {
     struct bypass *b = mem_zalloc(sizeof *b);
     b->files = rocks_salvage_files(scan);
-    return bypass_share(b);
+    return rocks_bypass_share(b);
 }
 
 static void bypass_publish(struct engine_rocks *r, struct bypass *take_bypass)
@@ -298,12 +298,12 @@ static void bypass_publish(struct engine_rocks *r, struct bypass *take_bypass)
     pthread_mutex_lock(&r->lock);
     struct bypass *old = atomic_exchange(&r->bypass, take_bypass);
     pthread_mutex_unlock(&r->lock);
-    bypass_release(old);
+    rocks_bypass_release(old);
 }
 
 /* ---- reading ---- */
 
-static rocksdb_readoptions_t *read_options_new(bool block)
+static rocksdb_readoptions_t *rocks_read_options_new(bool block)
 {
     rocksdb_readoptions_t *o = rocksdb_readoptions_create();
     rocksdb_readoptions_set_ignore_range_deletions(o, 1); /* INV-ROCKS-1 */
@@ -311,7 +311,7 @@ static rocksdb_readoptions_t *read_options_new(bool block)
     return o;
 }
 
-static void view_release(struct engine_rocks *r, struct rocks_view *view)
+static void rocks_release_view(struct engine_rocks *r, struct rocks_view *view)
 {
     if (rocks_views_release(r->views, view)) rocks_reclaim_note_garbage(r->reclaim);
 }
@@ -326,8 +326,9 @@ static enum engine_result take_value(rocksdb_pinnableslice_t *take_slice, struct
     return ENGINE_FOUND;
 }
 
-static enum engine_result get_with(struct engine_rocks *r, const rocksdb_readoptions_t *options,
-                                   struct bytes stored, struct buf *value)
+static enum engine_result rocks_get_with(struct engine_rocks *r,
+                                         const rocksdb_readoptions_t *options, struct bytes stored,
+                                         struct buf *value)
 {
     char *error = NULL;
     rocksdb_pinnableslice_t *slice =
@@ -337,16 +338,17 @@ static enum engine_result get_with(struct engine_rocks *r, const rocksdb_readopt
 }
 
 /* Reads the stored value, which is only the marker if the row is divided. */
-static enum engine_result get_in(struct engine_rocks *r, const struct engine_snapshot *at,
-                                 struct bytes key, bool block, struct buf *value)
+static enum engine_result rocks_get_in(struct engine_rocks *r, const struct engine_snapshot *at,
+                                       struct bytes key, bool block, struct buf *value)
 {
     SCOPED_BUF stored = {0};
     planes_store_key(&at->view->planes, key, &stored);
     if (!at->snapshot)
-        return get_with(r, block ? r->read_blocking : r->read_cached, buf_bytes(&stored), value);
-    rocksdb_readoptions_t *options = read_options_new(block);
+        return rocks_get_with(r, block ? r->read_blocking : r->read_cached, buf_bytes(&stored),
+                              value);
+    rocksdb_readoptions_t *options = rocks_read_options_new(block);
     rocksdb_readoptions_set_snapshot(options, at->snapshot);
-    enum engine_result result = get_with(r, options, buf_bytes(&stored), value);
+    enum engine_result result = rocks_get_with(r, options, buf_bytes(&stored), value);
     rocksdb_readoptions_destroy(options);
     return result;
 }
@@ -382,7 +384,7 @@ static void iter_open(struct engine_iter *it, struct rocks_view *take_view,
 static void iter_close(struct engine_iter *it)
 {
     rocksdb_iter_destroy(it->iter);
-    view_release(it->engine, it->view);
+    rocks_release_view(it->engine, it->view);
 }
 
 static struct engine_iter *iter_make_with(struct engine_rocks *r, const struct engine_snapshot *at,
@@ -406,18 +408,21 @@ static struct engine_iter *iter_make_with(struct engine_rocks *r, const struct e
 }
 
 /* Takes ownership of the read options. Reads the current state if `at` is NULL. */
-static struct engine_iter *iter_make(struct engine_rocks *r, const struct engine_snapshot *at,
-                                     struct engine_range range, rocksdb_readoptions_t *take_options)
+static struct engine_iter *rocks_iter_make(struct engine_rocks *r, const struct engine_snapshot *at,
+                                           struct engine_range range,
+                                           rocksdb_readoptions_t *take_options)
 {
-    struct bypass *bypass = at && at->snapshot ? bypass_share(at->bypass) : bypass_hold(r);
+    struct bypass *bypass =
+        at && at->snapshot ? rocks_bypass_share(at->bypass) : rocks_bypass_hold(r);
     return iter_make_with(r, at, range, take_options, bypass);
 }
 
 /* Reads only the other files, even in the unreadable ranges. Its rows there may be out of date. */
-static struct engine_iter *iter_make_intact(struct engine_rocks *r, struct engine_range range,
-                                            struct bypass *take_bypass)
+static struct engine_iter *rocks_iter_make_intact(struct engine_rocks *r, struct engine_range range,
+                                                  struct bypass *take_bypass)
 {
-    struct engine_iter *it = iter_make_with(r, NULL, range, read_options_new(true), take_bypass);
+    struct engine_iter *it =
+        iter_make_with(r, NULL, range, rocks_read_options_new(true), take_bypass);
     it->ignores_damage = true;
     return it;
 }
@@ -426,7 +431,8 @@ static enum engine_result rocks_iter_new(struct engine *e, const struct engine_s
                                          struct bytes lo, struct bytes hi, bool reverse, bool block,
                                          struct engine_iter **out)
 {
-    *out = iter_make(rocks_of(e), at, (struct engine_range){lo, hi}, read_options_new(block));
+    *out = rocks_iter_make(rocks_of(e), at, (struct engine_range){lo, hi},
+                           rocks_read_options_new(block));
     (*out)->reverse = reverse;
     (*out)->block = block;
     return ENGINE_FOUND;
@@ -438,11 +444,11 @@ static enum engine_result rocks_scan_new(struct engine *e, const struct engine_s
                                          struct bytes lo, struct bytes hi, struct engine_iter **out)
 {
     struct engine_rocks *r = rocks_of(e);
-    rocksdb_readoptions_t *options = read_options_new(true);
+    rocksdb_readoptions_t *options = rocks_read_options_new(true);
     rocksdb_readoptions_set_fill_cache(options, 0);
     if (!at && !atomic_load(&r->has_pieces))
         rocksdb_readoptions_set_readahead_size(options, SCAN_READAHEAD_BYTES);
-    *out = iter_make(r, at, (struct engine_range){lo, hi}, options);
+    *out = rocks_iter_make(r, at, (struct engine_range){lo, hi}, options);
     (*out)->block = true;
     (*out)->from_snapshot = at != NULL;
     return ENGINE_FOUND;
@@ -452,8 +458,8 @@ static void rocks_snapshot_free(struct engine *e, struct engine_snapshot *s)
 {
     struct engine_rocks *r = rocks_of(e);
     if (s->snapshot != s->view->snapshot) rocksdb_release_snapshot(r->db, s->snapshot);
-    view_release(r, s->view);
-    bypass_release(s->bypass);
+    rocks_release_view(r, s->view);
+    rocks_bypass_release(s->bypass);
     rocks_reclaim_note_snapshot_released(r->reclaim);
     mem_free(s);
 }
@@ -463,7 +469,7 @@ static struct engine_snapshot *rocks_snapshot_new(struct engine *e)
     struct engine_rocks *r = rocks_of(e);
     for (;;) {
         struct engine_snapshot *s = mem_alloc(sizeof *s);
-        s->bypass = bypass_hold(r);
+        s->bypass = rocks_bypass_hold(r);
         s->view = rocks_views_hold(r->views, NULL);
         s->snapshot = s->view->snapshot ? s->view->snapshot : rocksdb_create_snapshot(r->db);
         /* Otherwise the snapshot may have a newer state than its map describes. */
@@ -500,7 +506,8 @@ static void iter_start(struct engine_iter *it)
 }
 
 /* Yields the next key of any region, with its stored value. */
-static enum engine_result iter_step(struct engine_iter *it, struct bytes *key, struct bytes *value)
+static enum engine_result rocks_iter_step(struct engine_iter *it, struct bytes *key,
+                                          struct bytes *value)
 {
     iter_yield(it);
     if (!it->started && bytes_compare(buf_bytes(&it->lo), buf_bytes(&it->hi)) >= 0)
@@ -525,11 +532,11 @@ static enum engine_result iter_step(struct engine_iter *it, struct bytes *key, s
     return ENGINE_FOUND;
 }
 
-static enum engine_result iter_step_in(struct engine_iter *it, enum region region,
-                                       struct bytes *key, struct bytes *value)
+static enum engine_result rocks_iter_step_in(struct engine_iter *it, enum region region,
+                                             struct bytes *key, struct bytes *value)
 {
     enum engine_result result;
-    do result = iter_step(it, key, value);
+    do result = rocks_iter_step(it, key, value);
     while (result == ENGINE_FOUND && pieces_region(*key) != region);
     return result;
 }
@@ -546,7 +553,7 @@ static void rocks_iter_free(struct engine_iter *it)
 {
     iter_close(it);
     rocksdb_readoptions_destroy(it->options);
-    bypass_release(it->bypass);
+    rocks_bypass_release(it->bypass);
     buf_deinit(&it->lo);
     buf_deinit(&it->hi);
     buf_deinit(&it->stored_lo);
@@ -599,12 +606,12 @@ static void rocks_count_rows(struct engine *e, bool on)
 static enum engine_result join_pieces(struct engine_iter *it, size_t bytes)
 {
     struct bytes key, piece;
-    enum engine_result result = iter_step(it, &key, &piece);
+    enum engine_result result = rocks_iter_step(it, &key, &piece);
     if (result != ENGINE_FOUND) return result;
     join_begin(it, bytes);
     (void)buf_reserve(&it->joined, bytes);
     do buf_append_bytes(&it->joined, piece);
-    while (it->joined.size < bytes && (result = iter_step(it, &key, &piece)) == ENGINE_FOUND);
+    while (it->joined.size < bytes && (result = rocks_iter_step(it, &key, &piece)) == ENGINE_FOUND);
     if (!joiner.counts_rows) join_end(it->engine);
     if (result == ENGINE_MISS || result == ENGINE_E_IO || it->joined.size == bytes) return result;
     rocks_note_error(it->engine, "iterate", "the pieces of a large row have the wrong size");
@@ -647,7 +654,7 @@ static enum engine_result rocks_iter_next(struct engine_iter *it, struct bytes *
 {
     size_t bytes;
     if (it->joined.capacity) buf_deinit(&it->joined);
-    enum engine_result result = iter_step_in(it, REGION_ROWS, key, value);
+    enum engine_result result = rocks_iter_step_in(it, REGION_ROWS, key, value);
     bool is_marker =
         result == ENGINE_FOUND && !it->ignores_damage && pieces_decode_marker(*value, &bytes);
     return is_marker ? join_row(it, bytes, key, value) : result;
@@ -686,7 +693,7 @@ static bool needs_iterator(const struct buf *value, bool block)
 static enum engine_result rocks_get_at(struct engine *e, const struct engine_snapshot *at,
                                        struct bytes key, struct buf *value)
 {
-    enum engine_result result = get_in(rocks_of(e), at, key, true, value);
+    enum engine_result result = rocks_get_in(rocks_of(e), at, key, true, value);
     return result == ENGINE_FOUND && needs_iterator(value, true)
                ? get_by_iterator(e, at, key, true, value)
                : result;
@@ -698,8 +705,8 @@ static enum engine_result rocks_get(struct engine *e, struct bytes key, bool blo
     struct engine_rocks *r = rocks_of(e);
     struct rocks_view *view = rocks_views_hold(r->views, NULL);
     enum engine_result result =
-        get_in(r, &(struct engine_snapshot){view, view->snapshot}, key, block, value);
-    view_release(r, view);
+        rocks_get_in(r, &(struct engine_snapshot){view, view->snapshot}, key, block, value);
+    rocks_release_view(r, view);
     return result == ENGINE_FOUND && needs_iterator(value, block)
                ? get_by_iterator(e, NULL, key, block, value)
                : result;
@@ -739,7 +746,7 @@ static enum engine_result rocks_get_paged(struct engine *e, struct bytes key, st
     buf_clear(value);
     enum engine_result result =
         is_current ? get_without_waiting(r, buf_bytes(&stored), value) : ENGINE_MISS;
-    view_release(r, view);
+    rocks_release_view(r, view);
     if (!is_current || (result == ENGINE_FOUND && needs_iterator(value, true)))
         return rocks_get(e, key, false, value);
     if (result != ENGINE_MISS) return result;
@@ -751,7 +758,8 @@ static enum engine_result rocks_get_paged(struct engine *e, struct bytes key, st
 
 /* ---- sizes and properties of files ---- */
 
-static uint64_t bytes_in(struct engine_rocks *r, const struct planes *p, struct engine_range range)
+static uint64_t rocks_stored_bytes(struct engine_rocks *r, const struct planes *p,
+                                   struct engine_range range)
 {
     SCOPED_BUF lo = {0};
     SCOPED_BUF hi = {0};
@@ -768,15 +776,15 @@ static uint64_t rocks_bytes_between(struct engine *e, struct bytes lo, struct by
 {
     struct engine_rocks *r = rocks_of(e);
     struct rocks_view *view = rocks_views_hold(r->views, NULL);
-    uint64_t bytes = bytes_in(r, &view->planes, (struct engine_range){lo, hi});
+    uint64_t bytes = rocks_stored_bytes(r, &view->planes, (struct engine_range){lo, hi});
     if (atomic_load(&r->has_pieces)) {
         SCOPED_BUF first = {0}, end = {0};
         pieces_append_bound(&first, REGION_PIECES, lo);
         pieces_append_bound(&end, REGION_PIECES, hi);
-        bytes +=
-            bytes_in(r, &view->planes, (struct engine_range){buf_bytes(&first), buf_bytes(&end)});
+        bytes += rocks_stored_bytes(r, &view->planes,
+                                    (struct engine_range){buf_bytes(&first), buf_bytes(&end)});
     }
-    view_release(r, view);
+    rocks_release_view(r, view);
     return bytes;
 }
 
@@ -795,7 +803,7 @@ static bool rocks_class_slots(struct engine *e, struct engine_range range,
         planes_store_range(p, i, range, &lo, &hi);
         known = rocks_classes_find(r->db, lo.data, lo.size, hi.data, hi.size, classes, slots->bits);
     }
-    view_release(r, view);
+    rocks_release_view(r, view);
     return known;
 }
 
@@ -815,7 +823,7 @@ static bool rocks_due_times(struct engine *e, uint16_t slot_lo, uint16_t slot_hi
         planes_store_range(p, i, range, &lo, &hi);
         known = rocks_due_find(r->db, lo.data, lo.size, hi.data, hi.size, slot_lo, slot_hi, due);
     }
-    view_release(r, view);
+    rocks_release_view(r, view);
     return known;
 }
 
@@ -871,9 +879,10 @@ static void wipe_deinit(struct wipe *w)
 
 static void wipe_begin_range(struct wipe *w)
 {
-    rocksdb_readoptions_t *options = read_options_new(true);
+    rocksdb_readoptions_t *options = rocks_read_options_new(true);
     rocksdb_readoptions_set_fill_cache(options, 0);
-    w->iter = iter_make(w->engine, &(struct engine_snapshot){w->view}, w->range[w->at], options);
+    w->iter =
+        rocks_iter_make(w->engine, &(struct engine_snapshot){w->view}, w->range[w->at], options);
 }
 
 /* Finds the next existing key, over all ranges in order. */
@@ -883,7 +892,7 @@ static void wipe_find_next(struct wipe *w)
     w->found = false;
     for (; w->at < w->count && !w->failed; w->at++) {
         if (!w->iter) wipe_begin_range(w);
-        enum engine_result result = iter_step_in(w->iter, w->region, &w->key, &value);
+        enum engine_result result = rocks_iter_step_in(w->iter, w->region, &w->key, &value);
         w->found = result == ENGINE_FOUND;
         if (w->found) return;
         w->failed = result != ENGINE_ABSENT;
@@ -901,7 +910,7 @@ static void wipe_step(struct wipe *w)
 
 /* ---- disk space ---- */
 
-static uint64_t disk_free_bytes(const char *path)
+static uint64_t rocks_disk_free_bytes(const char *path)
 {
     struct statvfs st;
     /* A full disk will show up as a failed write. */
@@ -910,15 +919,15 @@ static uint64_t disk_free_bytes(const char *path)
 }
 
 /* Grows the reserve if there is plenty of space, or at least the part for essential files. */
-static void reserve_create(const struct engine_rocks *r)
+static void rocks_reserve_create(const struct engine_rocks *r)
 {
-    uint64_t affordable = disk_free_bytes(r->path) / 4;
+    uint64_t affordable = rocks_disk_free_bytes(r->path) / 4;
     uint64_t kept = r->reserve_bytes / RESERVE_KEPT_DIVISOR;
     if (affordable >= kept)
         rocks_fs_grow_reserve(r->fs, affordable >= r->reserve_bytes ? r->reserve_bytes : kept);
 }
 
-static uint32_t list_damaged(void *ctx, uint64_t file[ROCKS_DAMAGED_MAX])
+static uint32_t rocks_list_damaged(void *ctx, uint64_t file[ROCKS_DAMAGED_MAX])
 {
     struct engine_rocks *r = ctx;
     pthread_mutex_lock(&r->lock);
@@ -928,33 +937,33 @@ static uint32_t list_damaged(void *ctx, uint64_t file[ROCKS_DAMAGED_MAX])
     return count;
 }
 
-static bool has_damage(struct engine_rocks *r)
+static bool rocks_has_damage(struct engine_rocks *r)
 {
-    return list_damaged(r, (uint64_t[ROCKS_DAMAGED_MAX]){0});
+    return rocks_list_damaged(r, (uint64_t[ROCKS_DAMAGED_MAX]){0});
 }
 
 /* Returns how many bytes a compaction may write. */
-static uint64_t compaction_budget(void *ctx)
+static uint64_t rocks_compaction_budget(void *ctx)
 {
     struct engine_rocks *r = ctx;
-    uint64_t free_bytes = disk_free_bytes(r->path);
+    uint64_t free_bytes = rocks_disk_free_bytes(r->path);
     /* The other half is left for flushes and for errors of the estimate. */
     return free_bytes < MANIFEST_RESERVE_BYTES ? 0 : (free_bytes - MANIFEST_RESERVE_BYTES) / 2;
 }
 
 /* An erasure must rewrite every file, so it waits while one is damaged. */
-static uint64_t erasure_budget(void *ctx)
+static uint64_t rocks_erasure_budget(void *ctx)
 {
-    return has_damage(ctx) ? 0 : compaction_budget(ctx);
+    return rocks_has_damage(ctx) ? 0 : rocks_compaction_budget(ctx);
 }
 
 /* A pruned file frees more space than it takes. It may therefore use most of the space that is kept
  * free for the manifest, provided that the manifest can grow into the reserve meanwhile. Called on
- * the background thread, like reserve_repay. */
-static bool reserve_borrow(void *ctx, uint64_t bytes)
+ * the background thread, like rocks_reserve_repay. */
+static bool rocks_reserve_borrow(void *ctx, uint64_t bytes)
 {
     struct engine_rocks *r = ctx;
-    uint64_t reserve = rocks_fs_reserve_bytes(r->fs), free_bytes = disk_free_bytes(r->path);
+    uint64_t reserve = rocks_fs_reserve_bytes(r->fs), free_bytes = rocks_disk_free_bytes(r->path);
     uint64_t kept = r->reserve_bytes / RESERVE_KEPT_DIVISOR;
     uint64_t needed = bytes + (reserve >= kept ? PRUNE_SPARE_BYTES : MANIFEST_RESERVE_BYTES);
     uint64_t lacking = needed > free_bytes ? needed - free_bytes : 0;
@@ -964,7 +973,7 @@ static bool reserve_borrow(void *ctx, uint64_t bytes)
     return true;
 }
 
-static void reserve_repay(void *ctx)
+static void rocks_reserve_repay(void *ctx)
 {
     struct engine_rocks *r = ctx;
     rocks_fs_grow_reserve(r->fs, r->reserve_owed_bytes);
@@ -973,7 +982,7 @@ static void reserve_repay(void *ctx)
 /* Limits the block cache to roughly the size of the stored data. Otherwise the blocks of files that
  * compaction has deleted would stay cached until the cache is full. Also updates `key_bytes`. Both
  * need the properties of all files, so a store with many files keeps its last `key_bytes`. */
-static void store_measure(struct engine_rocks *r)
+static void rocks_store_measure(struct engine_rocks *r)
 {
     uint64_t keys, values, cache_bytes = r->cache_max;
     if (rocks_raw_bytes(r->db,
@@ -991,7 +1000,7 @@ static void rocks_reclaim(struct engine *e)
 {
     struct engine_rocks *r = rocks_of(e);
     rocks_delete_orphans(r->db);
-    store_measure(r);
+    rocks_store_measure(r);
     rocks_reclaim_note_full_disk(r->reclaim);
 }
 
@@ -1043,7 +1052,7 @@ static void ingest_open(struct ingest *g, struct writer *w)
     w->open_bytes = 1;
 }
 
-static void ingest_finish(struct ingest *g, struct writer *w)
+static void rocks_ingest_finish(struct ingest *g, struct writer *w)
 {
     if (w->open_bytes == 0) return;
     if (!g->error) rocksdb_sstfilewriter_finish(w->sst, &g->error); /* Also syncs the file. */
@@ -1063,11 +1072,11 @@ static bool key_is_below(struct rocks_key a, struct rocks_key b)
     return bytes_compare(bytes_of(a.data, a.size), bytes_of(b.data, b.size)) < 0;
 }
 
-static void ingest_stored(struct ingest *g, struct writer *w, struct bytes key, struct bytes value,
-                          bool deleted)
+static void rocks_ingest_stored(struct ingest *g, struct writer *w, struct bytes key,
+                                struct bytes value, bool deleted)
 {
     if (w->open_bytes >= g->engine->file_bytes || (w->open_bytes && w->open_plane != key.data[0]))
-        ingest_finish(g, w);
+        rocks_ingest_finish(g, w);
     if (w->open_bytes == 0 && !g->error) ingest_open(g, w);
     if (g->error) return;
     struct rocks_extent *extent = &g->extent[w->file];
@@ -1088,8 +1097,8 @@ static void ingest_planes(struct ingest *g)
 {
     SCOPED_BUF value = {0};
     planes_encode(&g->view->planes, &value);
-    ingest_stored(g, &g->writer[REGION_ROWS], BYTES(PLANES_KEY), buf_bytes(&value), false);
-    ingest_finish(g, &g->writer[REGION_ROWS]);
+    rocks_ingest_stored(g, &g->writer[REGION_ROWS], BYTES(PLANES_KEY), buf_bytes(&value), false);
+    rocks_ingest_finish(g, &g->writer[REGION_ROWS]);
 }
 
 static bool ingest_read_failed(const struct ingest *g)
@@ -1103,10 +1112,11 @@ static bool ingest_may_continue(const struct ingest *g)
     return !g->error && !ingest_read_failed(g);
 }
 
-static struct engine_iter *directory_open(struct engine_rocks *r, const struct engine_snapshot *at)
+static struct engine_iter *rocks_directory_open(struct engine_rocks *r,
+                                                const struct engine_snapshot *at)
 {
-    return iter_make(r, at, (struct engine_range){DIRECTORY_PREFIX, PIECES_PREFIX},
-                     read_options_new(true));
+    return rocks_iter_make(r, at, (struct engine_range){DIRECTORY_PREFIX, PIECES_PREFIX},
+                           rocks_read_options_new(true));
 }
 
 /* Moves the iterator to a directory entry, or past its place. The keys must ascend. */
@@ -1115,25 +1125,26 @@ static enum engine_result directory_seek(struct ingest *g, struct bytes wanted)
     if (g->directory_result == ENGINE_MISS ||
         (g->directory_result == ENGINE_FOUND && bytes_compare(g->entry_key, wanted) < 0)) {
         rocks_iter_seek(g->directory, wanted);
-        g->directory_result = iter_step(g->directory, &g->entry_key, &g->entry);
+        g->directory_result = rocks_iter_step(g->directory, &g->entry_key, &g->entry);
     }
     bool is_past = g->directory_result == ENGINE_FOUND && !bytes_equal(g->entry_key, wanted);
     return is_past ? ENGINE_ABSENT : g->directory_result;
 }
 
 /* Derives a row's directory entry from its pieces. */
-static enum engine_result directory_derive(struct ingest *g, struct bytes row, struct buf *entry)
+static enum engine_result rocks_directory_derive(struct ingest *g, struct bytes row,
+                                                 struct buf *entry)
 {
     SCOPED_BUF first = {0}, end = {0};
     struct bytes key, piece;
     pieces_key(&first, row, 0);
     pieces_key(&end, row, PIECES_MAX);
-    struct engine_iter *it = iter_make(g->engine, &(struct engine_snapshot){g->view},
-                                       (struct engine_range){buf_bytes(&first), buf_bytes(&end)},
-                                       read_options_new(true));
+    struct engine_iter *it = rocks_iter_make(
+        g->engine, &(struct engine_snapshot){g->view},
+        (struct engine_range){buf_bytes(&first), buf_bytes(&end)}, rocks_read_options_new(true));
     uint16_t count = 0;
     enum engine_result result;
-    while ((result = iter_step(it, &key, &piece)) == ENGINE_FOUND)
+    while ((result = rocks_iter_step(it, &key, &piece)) == ENGINE_FOUND)
         count = be16_get(key.data + key.size - 2) + 1;
     rocks_iter_free(it);
     buf_clear(entry);
@@ -1155,9 +1166,9 @@ static uint32_t stored_piece_count(struct ingest *g, struct bytes key)
     enum engine_result result = directory_seek(g, buf_bytes(&g->scratch));
     struct bytes entry = g->entry;
     if (result == ENGINE_E_IO) {
-        result = get_in(g->engine, &(struct engine_snapshot){g->view}, buf_bytes(&g->scratch), true,
-                        &read);
-        if (result == ENGINE_E_IO) result = directory_derive(g, key, &read);
+        result = rocks_get_in(g->engine, &(struct engine_snapshot){g->view}, buf_bytes(&g->scratch),
+                              true, &read);
+        if (result == ENGINE_E_IO) result = rocks_directory_derive(g, key, &read);
         entry = buf_bytes(&read);
     }
     if (result == ENGINE_FOUND && entry.size == 2) return be16_get(entry.data);
@@ -1200,7 +1211,7 @@ static void ingest_key(struct ingest *g, enum region region, struct bytes key, s
 {
     if (region == REGION_ROWS) value = ingest_pieces(g, key, value);
     planes_store_key(&g->view->planes, key, &g->stored);
-    ingest_stored(g, &g->writer[region], buf_bytes(&g->stored), value, deleted);
+    rocks_ingest_stored(g, &g->writer[region], buf_bytes(&g->stored), value, deleted);
 }
 
 /* Writes the deletions of the region's wiped keys below `key`, or all that remain if it is NULL. */
@@ -1229,7 +1240,7 @@ static int ingest_keys(struct ingest *g, struct engine_source *source)
     struct bytes key, value;
     bool deleted;
     if (atomic_load(&g->engine->has_pieces))
-        g->directory = directory_open(g->engine, &(struct engine_snapshot){g->view});
+        g->directory = rocks_directory_open(g->engine, &(struct engine_snapshot){g->view});
     g->directory_result = ENGINE_MISS;
     for (enum region region = REGION_ROWS; region < REGIONS; region++) {
         wipe_init(&g->writer[region].wipe, g->engine, source, region, g->view);
@@ -1241,7 +1252,7 @@ static int ingest_keys(struct ingest *g, struct engine_source *source)
     }
     for (enum region region = REGION_ROWS; region < REGIONS; region++) {
         ingest_wiped(g, region, NULL);
-        ingest_finish(g, &g->writer[region]);
+        rocks_ingest_finish(g, &g->writer[region]);
         wipe_deinit(&g->writer[region].wipe);
     }
     if (g->directory) rocks_iter_free(g->directory);
@@ -1280,7 +1291,7 @@ static void ingest_cover(struct ingest *g)
     ingest_open(g, &w);
     if (!g->error) rocksdb_sstfilewriter_delete(w.sst, first.data, first.size, &g->error);
     if (!g->error) rocksdb_sstfilewriter_delete(w.sst, last.data, last.size, &g->error);
-    ingest_finish(g, &w);
+    rocks_ingest_finish(g, &w);
     ingest_verify(g, g->count - 1);
     ingest_move_to_front(g, g->count - 1);
 }
@@ -1292,7 +1303,7 @@ static void ingest_files(struct ingest *g)
                                      g->engine->ingest_options, &g->error);
 }
 
-static bool file_is_live(struct engine_rocks *r, uint64_t number);
+static bool rocks_file_is_live(struct engine_rocks *r, uint64_t number);
 
 /* RocksDB chooses a new file's level by seeking its first key in the stored files, so one bad block
  * can reject a batch for ever (tests/assumptions/rocksdb-ingest-reads-stored-blocks.sh). Two cases
@@ -1304,13 +1315,13 @@ static void ingest_above_damage(struct ingest *g)
     struct engine_rocks *r = g->engine;
     size_t own = g->count;
     rocks_note_error(r, "ingest", g->error);
-    note_suspect(r, g->error);
+    rocks_note_suspect(r, g->error);
     rocksdb_free(g->error);
     g->error = NULL;
     for (int i = 0; i <= ROCKS_LEVELS && !g->error; i++) {
         struct writer w = {0};
-        ingest_stored(g, &w, UNUSED_STORED_KEY, (struct bytes){0}, true);
-        ingest_finish(g, &w);
+        rocks_ingest_stored(g, &w, UNUSED_STORED_KEY, (struct bytes){0}, true);
+        rocks_ingest_finish(g, &w);
     }
     ingest_verify(g, own);
     while (own < g->count) ingest_move_to_front(g, own++);
@@ -1323,7 +1334,7 @@ static void ingest_above_damage(struct ingest *g)
 static int ingest_commit(struct ingest *g, struct rocks_view *next)
 {
     struct engine_rocks *r = g->engine;
-    if (disk_free_bytes(r->path) < MANIFEST_RESERVE_BYTES) {
+    if (rocks_disk_free_bytes(r->path) < MANIFEST_RESERVE_BYTES) {
         rocks_note_error(
             r, "ingest",
             "the disk is too full to leave space for RocksDB's manifest; free some disk space");
@@ -1334,7 +1345,7 @@ static int ingest_commit(struct ingest *g, struct rocks_view *next)
     if (next) rocks_views_freeze(r->views);
     ingest_files(g);
     if (g->error && !strstr(g->error, "/" INGEST_DIR "/") &&
-        file_is_live(r, file_of_error(g->error)))
+        rocks_file_is_live(r, rocks_file_of_error(g->error)))
         ingest_above_damage(g);
     if (next) rocks_views_publish(r->views, g->error ? NULL : next);
     if (entered) rocks_gate_leave();
@@ -1342,7 +1353,7 @@ static int ingest_commit(struct ingest *g, struct rocks_view *next)
 }
 
 /* Returns `error`, or else the ingestion's own. */
-static int ingest_end(struct ingest *g, struct rocks_view *next, int error)
+static int rocks_ingest_end(struct ingest *g, struct rocks_view *next, int error)
 {
     if (!error) ingest_verify(g, 0);
     if (!error && !g->error) error = ingest_commit(g, next);
@@ -1369,7 +1380,7 @@ static int ingest_batch(struct engine_rocks *r, struct engine_source *source,
     struct rocks_view *view = rocks_views_hold(r->views, next);
     struct ingest g = {.engine = r, .view = view};
     if (next) ingest_planes(&g);
-    int error = ingest_end(&g, next, ingest_keys(&g, source));
+    int error = rocks_ingest_end(&g, next, ingest_keys(&g, source));
     (void)rocks_views_release(r->views, view);
     return error;
 }
@@ -1381,8 +1392,8 @@ static bool is_readable(struct engine_rocks *r, struct rocks_view *view, struct 
     struct bytes key, value;
     enum engine_result result;
     struct engine_iter *it =
-        iter_make(r, &(struct engine_snapshot){view}, range, read_options_new(true));
-    while ((result = iter_step(it, &key, &value)) == ENGINE_FOUND) continue;
+        rocks_iter_make(r, &(struct engine_snapshot){view}, range, rocks_read_options_new(true));
+    while ((result = rocks_iter_step(it, &key, &value)) == ENGINE_FOUND) continue;
     rocks_iter_free(it);
     return result == ENGINE_ABSENT;
 }
@@ -1394,9 +1405,10 @@ static bool is_worth_dropping(struct engine_rocks *r, struct rocks_view *view,
 {
     const struct planes *p = &view->planes;
     size_t doublings = (p->garbage_count + p->span_count / 8) / DROP_DOUBLING_ENTRIES;
-    if (doublings < 32 && bytes_in(r, p, range) + 1 >= (uint64_t)r->drop_bytes_min << doublings)
+    if (doublings < 32 && rocks_stored_bytes(r, p, range) + 1 >= (uint64_t)r->drop_bytes_min
+                                                                     << doublings)
         return true;
-    return doublings < DROP_DAMAGE_DOUBLINGS && has_damage(r) && !is_readable(r, view, range);
+    return doublings < DROP_DAMAGE_DOUBLINGS && rocks_has_damage(r) && !is_readable(r, view, range);
 }
 
 static bool has_large_wipe(struct engine_rocks *r, const struct engine_source *source)
@@ -1405,7 +1417,7 @@ static bool has_large_wipe(struct engine_rocks *r, const struct engine_source *s
     bool large = false;
     for (size_t i = 0; i < source->wipe_count - source->spared_count && !large; i++)
         large = is_worth_dropping(r, view, source->wipe[i]);
-    view_release(r, view);
+    rocks_release_view(r, view);
     return large;
 }
 
@@ -1443,11 +1455,11 @@ static int ingest_dropping(struct engine_rocks *r, struct engine_source *source)
 
 /* Removes as much of the dropped ranges as is possible without a compaction. If the smaller map
  * cannot be stored, the old one remains valid, and the next call tries again. */
-static void purge(void *ctx)
+static void rocks_purge_range(void *ctx)
 {
     struct engine_rocks *r = ctx;
     pthread_mutex_lock(&r->purge_lock);
-    if (rocks_views_purge(r->views) && disk_free_bytes(r->path) > MANIFEST_RESERVE_BYTES) {
+    if (rocks_views_purge(r->views) && rocks_disk_free_bytes(r->path) > MANIFEST_RESERVE_BYTES) {
         pthread_rwlock_wrlock(&r->ingest_lock);
         struct rocks_view *next = rocks_views_fork(r->views);
         rocks_views_shrink(r->views, next);
@@ -1459,7 +1471,8 @@ static void purge(void *ctx)
 }
 
 /* Temporarily replaces the source's wiped ranges by those of all regions. */
-static int ingest_source(struct engine_rocks *r, struct engine_source *source, bool stores_map)
+static int rocks_ingest_source(struct engine_rocks *r, struct engine_source *source,
+                               bool stores_map)
 {
     const struct engine_source given = *source;
     struct pieces_wipes wipes = {0};
@@ -1485,15 +1498,15 @@ static int ingest_source(struct engine_rocks *r, struct engine_source *source, b
 static int rocks_ingest(struct engine *e, struct engine_source *source)
 {
     struct engine_rocks *r = rocks_of(e);
-    int error = ingest_source(r, source, false);
+    int error = rocks_ingest_source(r, source, false);
     /* The next attempt may succeed with this space, unless another program takes it. */
     uint64_t kept = r->reserve_bytes / RESERVE_KEPT_DIVISOR;
     if (error == -ENOSPC) rocks_fs_shrink_reserve(r->fs, kept);
     if (error) return error;
-    if (!r->reclaim) purge(r);
+    if (!r->reclaim) rocks_purge_range(r);
     rocks_reclaim_note_ingest(r->reclaim);
-    store_measure(r);
-    reserve_create(r);
+    rocks_store_measure(r);
+    rocks_reserve_create(r);
     pthread_mutex_lock(&r->lock);
     r->ingests++;
     pthread_mutex_unlock(&r->lock);
@@ -1502,7 +1515,7 @@ static int rocks_ingest(struct engine *e, struct engine_source *source)
 
 /* ---- erasing ---- */
 
-static uint64_t renew_view(void *ctx)
+static uint64_t rocks_renew_view(void *ctx)
 {
     struct engine_rocks *r = ctx;
     pthread_rwlock_wrlock(&r->ingest_lock);
@@ -1511,13 +1524,13 @@ static uint64_t renew_view(void *ctx)
     return serial;
 }
 
-static bool ingest_deletion(void *ctx, struct bytes key)
+static bool rocks_ingest_deletion(void *ctx, struct bytes key)
 {
     struct ingest g = {.engine = ctx};
     pthread_rwlock_rdlock(&g.engine->ingest_lock);
-    ingest_stored(&g, &g.writer[REGION_ROWS], key, (struct bytes){0}, true);
-    ingest_finish(&g, &g.writer[REGION_ROWS]);
-    int error = ingest_end(&g, NULL, g.engine->needs_reopen ? -EAGAIN : 0);
+    rocks_ingest_stored(&g, &g.writer[REGION_ROWS], key, (struct bytes){0}, true);
+    rocks_ingest_finish(&g, &g.writer[REGION_ROWS]);
+    int error = rocks_ingest_end(&g, NULL, g.engine->needs_reopen ? -EAGAIN : 0);
     pthread_rwlock_unlock(&g.engine->ingest_lock);
     return !error;
 }
@@ -1564,7 +1577,7 @@ static void damage_mark(struct engine_rocks *r, uint64_t number, bool is_damaged
 
 /* Returns the size that the manifest records for a file, or 0 if the store does not have it. Adds
  * the file's stored keys to `keys`, unless that is NULL. */
-static uint64_t file_describe(struct engine_rocks *r, uint64_t number, struct range_set *keys)
+static uint64_t rocks_file_describe(struct engine_rocks *r, uint64_t number, struct range_set *keys)
 {
     uint64_t found = 0;
     const rocksdb_livefiles_t *files = rocksdb_livefiles(r->db);
@@ -1582,13 +1595,13 @@ static uint64_t file_describe(struct engine_rocks *r, uint64_t number, struct ra
     return bytes;
 }
 
-static bool file_is_live(struct engine_rocks *r, uint64_t number)
+static bool rocks_file_is_live(struct engine_rocks *r, uint64_t number)
 {
-    return file_describe(r, number, NULL);
+    return rocks_file_describe(r, number, NULL);
 }
 
 /* A file that has become intact or has been compacted away is no longer damaged. */
-static void damage_set(struct engine_rocks *r, uint64_t number, bool is_damaged)
+static void rocks_damage_set(struct engine_rocks *r, uint64_t number, bool is_damaged)
 {
     pthread_mutex_lock(&r->lock);
     uint32_t i = damaged_find(r, number);
@@ -1603,21 +1616,21 @@ static void damage_set(struct engine_rocks *r, uint64_t number, bool is_damaged)
 }
 
 /* Counts a file as damaged until the scrub has verified it, unless the store no longer has it. */
-static void file_suspect(struct engine_rocks *r, uint64_t number)
+static void rocks_file_suspect(struct engine_rocks *r, uint64_t number)
 {
-    if (!file_is_live(r, number)) return damage_mark(r, number, false);
+    if (!rocks_file_is_live(r, number)) return damage_mark(r, number, false);
     r->suspect = number;
-    damage_set(r, number, true);
+    rocks_damage_set(r, number, true);
 }
 
 /* Treats the files that an earlier process found damaged as if a read had just failed in them. */
-static void damage_recall(struct engine_rocks *r)
+static void rocks_damage_recall(struct engine_rocks *r)
 {
     DIR *dir = opendir(r->path);
     if (!dir) return;
     for (struct dirent *entry; (entry = readdir(dir));) {
         if (!starts_with(entry->d_name, DAMAGE_MARK)) continue;
-        file_suspect(r, strtoull(entry->d_name + strlen(DAMAGE_MARK), NULL, 10));
+        rocks_file_suspect(r, strtoull(entry->d_name + strlen(DAMAGE_MARK), NULL, 10));
     }
     (void)closedir(dir);
 }
@@ -1631,7 +1644,7 @@ static uint64_t file_verify(struct engine_rocks *r, uint64_t *number, uint64_t r
     uint64_t from = *number, size = 0;
     *number = 0;
     int i = file_next(files, from, number);
-    if (*number != from) damage_set(r, from, false);
+    if (*number != from) rocks_damage_set(r, from, false);
     if (i >= 0) {
         SCOPED_BUF name = {0};
         char why[200];
@@ -1646,11 +1659,11 @@ static uint64_t file_verify(struct engine_rocks *r, uint64_t *number, uint64_t r
             (void)snprintf(why, sizeof why, "it was unreadable when the store was opened");
         }
         /* A compaction may have deleted the file meanwhile. */
-        bool is_damaged = verdict == ROCKS_FILE_DAMAGED && file_is_live(r, *number);
+        bool is_damaged = verdict == ROCKS_FILE_DAMAGED && rocks_file_is_live(r, *number);
         if (verdict == ROCKS_FILE_UNKNOWN)
             rocks_note_error(r, "verifying a file", why);
         else
-            damage_set(r, *number, is_damaged);
+            rocks_damage_set(r, *number, is_damaged);
         if (is_damaged) {
             (void)snprintf(damage->description, sizeof damage->description,
                            "SST file %06llu of the storage engine is damaged",
@@ -1723,16 +1736,17 @@ static void salvage_lose(struct salvage_step *step, struct engine_range stored)
 static enum engine_result salvage_read(struct ingest *g, struct bytes key, struct buf *value)
 {
     struct engine_snapshot at = {g->view};
-    enum engine_result result = get_in(g->engine, &at, key, true, value);
+    enum engine_result result = rocks_get_in(g->engine, &at, key, true, value);
     if (result != ENGINE_E_IO) return result;
     if (pieces_region(key) == REGION_DIRECTORY)
-        return directory_derive(g, bytes_of(key.data + 2, key.size - 2), value);
+        return rocks_directory_derive(g, bytes_of(key.data + 2, key.size - 2), value);
     struct bytes found, stored;
     SCOPED_BUF end = buf_copy(key);
     buf_u8(&end, 0);
-    struct engine_iter *it = iter_make(g->engine, &at, (struct engine_range){key, buf_bytes(&end)},
-                                       read_options_new(true));
-    if ((result = iter_step(it, &found, &stored)) == ENGINE_FOUND) buf_append_bytes(value, stored);
+    struct engine_iter *it = rocks_iter_make(
+        g->engine, &at, (struct engine_range){key, buf_bytes(&end)}, rocks_read_options_new(true));
+    if ((result = rocks_iter_step(it, &found, &stored)) == ENGINE_FOUND)
+        buf_append_bytes(value, stored);
     rocks_iter_free(it);
     return result;
 }
@@ -1754,12 +1768,12 @@ static void salvage_write(struct salvage_step *step)
         if (result == ENGINE_E_IO)
             salvage_lose(step, (struct engine_range){stored, buf_bytes(&g.stored)});
         else
-            ingest_stored(&g, &g.writer[pieces_region(key)], stored, buf_bytes(&value),
-                          result == ENGINE_ABSENT);
+            rocks_ingest_stored(&g, &g.writer[pieces_region(key)], stored, buf_bytes(&value),
+                                result == ENGINE_ABSENT);
     }
     for (enum region region = REGION_ROWS; region < REGIONS; region++)
-        ingest_finish(&g, &g.writer[region]);
-    int error = g.count ? ingest_end(&g, NULL, r->needs_reopen ? -EAGAIN : 0) : 0;
+        rocks_ingest_finish(&g, &g.writer[region]);
+    int error = g.count ? rocks_ingest_end(&g, NULL, r->needs_reopen ? -EAGAIN : 0) : 0;
     buf_deinit(&g.stored);
     (void)rocks_views_release(r->views, g.view);
     pthread_rwlock_unlock(&r->ingest_lock);
@@ -1774,7 +1788,7 @@ static bool salvage_entries(struct salvage_step *step, struct engine_iter *take_
     struct bytes key, value;
     enum engine_result result;
     salvage_write(step);
-    while ((result = iter_step(take_iter, &key, &value)) == ENGINE_FOUND) {
+    while ((result = rocks_iter_step(take_iter, &key, &value)) == ENGINE_FOUND) {
         if (pieces_region(key) == REGION_PIECES && be16_get(key.data + key.size - 2)) continue;
         buf_clear(&entry);
         buf_append_bytes(&entry, DIRECTORY_PREFIX);
@@ -1801,8 +1815,9 @@ static bool salvage_directory(struct salvage_step *step, struct engine_range sto
     pieces_append_bound(&lo, REGION_PIECES, bytes_of(keys.lo.data + 2, keys.lo.size - 2));
     pieces_append_bound(&hi, REGION_PIECES, bytes_of(keys.hi.data + 2, keys.hi.size - 2));
     struct engine_range pieces = {buf_bytes(&lo), buf_bytes(&hi)};
-    return salvage_entries(step, iter_make_intact(r, keys, bypass_share(r->salvage.bypass))) &&
-           salvage_entries(step, iter_make(r, NULL, pieces, read_options_new(true)));
+    return salvage_entries(
+               step, rocks_iter_make_intact(r, keys, rocks_bypass_share(r->salvage.bypass))) &&
+           salvage_entries(step, rocks_iter_make(r, NULL, pieces, rocks_read_options_new(true)));
 }
 
 /* Ignores the garbage in the range, and the system keys, which the plan of a repair copies. */
@@ -1822,7 +1837,7 @@ static void salvage_note_range(void *ctx, struct rocks_slice first, struct rocks
     struct engine_range system = {bytes_of(first.data, first.size), bytes_of(end.data, end.size)};
     if (bytes_compare(system.lo, BYTES(PLANES_KEY)) < 0) system.lo = BYTES(PLANES_KEY);
     range_set_add(&step->engine->salvage.bypass->unreadable, system);
-    view_release(step->engine, view);
+    rocks_release_view(step->engine, view);
 }
 
 /* Verifies the damaged files again, because a disk can recover. Returns false if none remains. */
@@ -1835,7 +1850,7 @@ static bool salvage_begin(struct engine_rocks *r)
     memcpy(s->file, r->damaged, sizeof s->file);
     if (!s->file_count) return false;
     s->scan = rocks_salvage_new(r->db, s->file, s->file_count);
-    s->bypass = bypass_new(s->scan);
+    s->bypass = rocks_bypass_new(s->scan);
     return true;
 }
 
@@ -1846,8 +1861,9 @@ static bool salvage_needs_reopen(struct engine_rocks *r)
     const struct salvage *s = &r->salvage;
     for (const uint64_t *file = s->file; file < s->file + s->file_count; file++) {
         bool has_stand_in = rocks_fs_has_stand_in(r->fs, *file);
-        if (!has_stand_in && (rocks_salvage_can_open(s->scan, *file) ||
-                              rocks_fs_sst_bytes(r->fs, *file) != file_describe(r, *file, NULL)))
+        if (!has_stand_in &&
+            (rocks_salvage_can_open(s->scan, *file) ||
+             rocks_fs_sst_bytes(r->fs, *file) != rocks_file_describe(r, *file, NULL)))
             continue;
         if (has_stand_in != rocks_fs_cannot_open(r->fs, r->db, *file, !has_stand_in)) return true;
     }
@@ -1870,15 +1886,15 @@ static int rocks_salvage(struct engine *e, struct range_set *unreadable)
     rocks_salvage_free(s->scan);
     s->scan = NULL;
     if (error) s->file_count = 0;
-    if (!error) bypass_publish(r, bypass_share(s->bypass));
-    bypass_release(s->bypass);
+    if (!error) bypass_publish(r, rocks_bypass_share(s->bypass));
+    rocks_bypass_release(s->bypass);
     s->bypass = NULL;
     return error;
 }
 
 static struct engine_iter *rocks_salvaged_keys_new(struct engine *e, struct engine_range range)
 {
-    return iter_make_intact(rocks_of(e), range, bypass_hold(rocks_of(e)));
+    return rocks_iter_make_intact(rocks_of(e), range, rocks_bypass_hold(rocks_of(e)));
 }
 
 /* Writes the repair plan and blocks further ingestion. The plan contains all system keys, so none
@@ -1891,7 +1907,7 @@ static int rocks_repair(struct engine *e, struct engine_source *source)
     SCOPED_BUF planes = {0};
     struct rocks_view *view = rocks_views_hold(r->views, NULL);
     planes_encode(&view->planes, &planes);
-    view_release(r, view);
+    rocks_release_view(r, view);
     int error = rocks_repair_write(r->fs, r->path, e, buf_bytes(&planes), r->salvage.file,
                                    r->salvage.file_count, source);
     r->needs_reopen |= !error;
@@ -1951,7 +1967,7 @@ static void reclaim_stats(struct engine_rocks *r, struct fields *out)
     fields_u64(out, "engine_compaction_pending_bytes", rocks_debt_bytes(&r->engine));
     struct rocks_view *view = rocks_views_hold(r->views, NULL);
     fields_u64(out, "engine_dropped_ranges", view->planes.garbage_count);
-    view_release(r, view);
+    rocks_release_view(r, view);
 }
 
 static void rocks_stats(struct engine *e, struct fields *out)
@@ -1998,8 +2014,8 @@ static void rocks_close(struct engine *e)
     if (r->db) rocksdb_cancel_all_background_work(r->db, 0); /* Interrupts a running merge. */
     rocks_reclaim_stop(r->reclaim);
     rocks_salvage_free(r->salvage.scan);
-    bypass_release(r->salvage.bypass);
-    bypass_release(r->bypass);
+    rocks_bypass_release(r->salvage.bypass);
+    rocks_bypass_release(r->bypass);
     buf_deinit(&r->salvage.keys);
     rocks_erase_free(r->erase);
     rocks_views_free(r->views);
@@ -2081,7 +2097,7 @@ static void rocks_options(struct engine_rocks *r, size_t cache_bytes)
     rocksdb_options_set_env(o, rocks_fs_env(r->fs));
     rocks_table_options(r, cache_bytes);
     r->dead = rocks_dead_new(o);
-    rocks_survive_damage(o, compaction_failed, r);
+    rocks_survive_damage(o, rocks_compaction_failed, r);
     if (r->class_of) rocks_classes_record(o, classes_of_key, r);
     if (r->due_of) rocks_due_record(o, (struct rocks_due_source){due_of_key, r});
     rocksdb_options_set_create_if_missing(o, 1);
@@ -2225,12 +2241,12 @@ static bool repair_finish(struct engine_rocks *r, struct rocks_repair *m, char *
 {
     uint32_t count, i = 0;
     const uint64_t *file = rocks_repair_files(m, &count);
-    while (i < count && !file_is_live(r, file[i])) i++;
+    while (i < count && !rocks_file_is_live(r, file[i])) i++;
     struct engine_source source = *rocks_repair_source(m);
     struct engine_source wipes = {engine_no_rows, NULL, source.wipe, source.wipe_count};
     source.wipe_count = 0;
-    int failed = i < count ? -EIO : ingest_source(r, &source, true);
-    if (!failed && wipes.wipe_count) (void)ingest_source(r, &wipes, true);
+    int failed = i < count ? -EIO : rocks_ingest_source(r, &source, true);
+    if (!failed && wipes.wipe_count) (void)rocks_ingest_source(r, &wipes, true);
     if (!failed) failed = rocks_repair_end(r->path);
     if (failed)
         (void)snprintf(
@@ -2259,8 +2275,8 @@ static bool check_key(struct engine_rocks *r, char *error, size_t error_size)
 static void find_pieces(struct engine_rocks *r, bool is_repairing)
 {
     struct bytes key, entry;
-    struct engine_iter *it = directory_open(r, NULL);
-    enum engine_result result = iter_step(it, &key, &entry);
+    struct engine_iter *it = rocks_directory_open(r, NULL);
+    enum engine_result result = rocks_iter_step(it, &key, &entry);
     rocks_iter_free(it);
     r->has_pieces = result != ENGINE_ABSENT || is_repairing;
 }
@@ -2269,7 +2285,7 @@ static void find_pieces(struct engine_rocks *r, bool is_repairing)
 static uint64_t dir_next_sst(DIR *dir)
 {
     for (struct dirent *entry; dir && (entry = readdir(dir));)
-        if (file_of_error(entry->d_name)) return file_of_error(entry->d_name);
+        if (rocks_file_of_error(entry->d_name)) return rocks_file_of_error(entry->d_name);
     return 0;
 }
 
@@ -2298,14 +2314,14 @@ static void bypass_stand_ins(struct engine_rocks *r)
     struct range_set keys = {0};
     DIR *dir = opendir(r->path);
     for (uint64_t file; (file = dir_next_sst(dir));) {
-        if (!rocks_fs_has_stand_in(r->fs, file) || !file_describe(r, file, &keys)) continue;
+        if (!rocks_fs_has_stand_in(r->fs, file) || !rocks_file_describe(r, file, &keys)) continue;
         r->suspect = file;
-        damage_set(r, file, true);
+        rocks_damage_set(r, file, true);
     }
     if (dir) (void)closedir(dir);
     if (!keys.count) return;
     struct rocks_salvage *scan = rocks_salvage_new(r->db, r->damaged, r->damaged_count);
-    r->bypass = bypass_new(scan);
+    r->bypass = rocks_bypass_new(scan);
     r->bypass->unreadable = keys;
     rocks_salvage_free(scan);
 }
@@ -2318,7 +2334,7 @@ static bool views_start(struct engine_rocks *r, const struct rocks_repair *repai
     bypass_stand_ins(r);
     if (repair)
         buf_append_bytes(&stored, rocks_repair_planes(repair));
-    else if (get_with(r, r->read_blocking, BYTES(PLANES_KEY), &stored) == ENGINE_E_IO)
+    else if (rocks_get_with(r, r->read_blocking, BYTES(PLANES_KEY), &stored) == ENGINE_E_IO)
         return false;
     if (planes_decode(&planes, buf_bytes(&stored)))
         r->views = rocks_views_new(r->db, r->dead, &planes);
@@ -2356,7 +2372,7 @@ static bool rocks_open_db(struct engine_rocks *r, char *error, size_t error_size
     }
     if (r->db && !failed) {
         delete_old_wal_files(r->path);
-        damage_recall(r);
+        rocks_damage_recall(r);
     }
     rocksdb_free(text);
     rocks_repair_free(repair);
@@ -2379,20 +2395,22 @@ static void rocks_fatal(void *ctx, const char *why)
 static bool reclaim_start(struct engine_rocks *r, uint32_t pause_ms, char *error, size_t error_size)
 {
     r->erase = rocks_erase_new(&(struct rocks_erase_options){
-        r->db, r->views, r->path, erasure_budget, renew_view, purge, ingest_deletion, r});
+        r->db, r->views, r->path, rocks_erasure_budget, rocks_renew_view, rocks_purge_range,
+        rocks_ingest_deletion, r});
     if (!pause_ms) return true;
-    r->reclaim = rocks_reclaim_start(&(struct rocks_reclaim_options){.db = r->db,
-                                                                     .fs = r->fs,
-                                                                     .dead = r->dead,
-                                                                     .erase = r->erase,
-                                                                     .files_max = r->files_max / 2,
-                                                                     .pause_ms = pause_ms,
-                                                                     .budget = compaction_budget,
-                                                                     .list_damaged = list_damaged,
-                                                                     .borrow = reserve_borrow,
-                                                                     .repay = reserve_repay,
-                                                                     .purge = purge,
-                                                                     .ctx = r});
+    r->reclaim =
+        rocks_reclaim_start(&(struct rocks_reclaim_options){.db = r->db,
+                                                            .fs = r->fs,
+                                                            .dead = r->dead,
+                                                            .erase = r->erase,
+                                                            .files_max = r->files_max / 2,
+                                                            .pause_ms = pause_ms,
+                                                            .budget = rocks_compaction_budget,
+                                                            .list_damaged = rocks_list_damaged,
+                                                            .borrow = rocks_reserve_borrow,
+                                                            .repay = rocks_reserve_repay,
+                                                            .purge = rocks_purge_range,
+                                                            .ctx = r});
     if (!r->reclaim) open_error(r->path, strerror(errno), error, error_size);
     return r->reclaim;
 }
@@ -2463,8 +2481,8 @@ static struct engine_rocks *rocks_new(const struct engine_rocks_options *options
         rocksdb_options_set_max_bytes_for_level_base(r->options, LEVEL_BYTES_UNLIMITED);
     }
     r->env_options = rocksdb_envoptions_create();
-    r->read_blocking = read_options_new(true);
-    r->read_cached = read_options_new(false);
+    r->read_blocking = rocks_read_options_new(true);
+    r->read_cached = rocks_read_options_new(false);
     r->ingest_options = rocksdb_ingestexternalfileoptions_create();
     rocksdb_ingestexternalfileoptions_set_move_files(r->ingest_options, 1);
     return r;
@@ -2483,7 +2501,7 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
         (void)find_unopenable(r = rocks_new(options), file_tolerate);
         is_open = rocks_open_db(r, error, error_size);
         /* Only now is the manifest known, which tells a valid sequence number from a bad one. */
-        if (is_open) (void)find_unopenable(r, file_suspect);
+        if (is_open) (void)find_unopenable(r, rocks_file_suspect);
     }
     if (is_open && reclaim_start(r, options->reclaim_pause_ms, error, error_size)) {
         error[0] = 0;
