@@ -9,7 +9,7 @@
  *
  * Two failures are tolerated. A file under INGEST_DIR is not part of the store yet. A full disk is
  * harmless for an SST, because RocksDB waits for space. It is not harmless for the manifest, where
- * RocksDB builds with assertions abort, so engine_rocks.c keeps space free for it.
+ * RocksDB builds with assertions abort, so the engine keeps space free for it.
  *
  * INV-FS-2: a failed read of a file that is being ingested also stops the store. RocksDB 7.8 does
  * not check that it could read the file's first and last key. It would abort, or ingest the file
