@@ -71,7 +71,7 @@ struct layers {
     struct buf scratch; /* Buffer for a value read from the engine before it is cached. */
 };
 
-static void parts_free(struct parts *p)
+static void layers_parts_free(struct parts *p)
 {
     for (size_t i = 0; i < p->count; i++) {
         buf_deinit(&p->list[i].lo);
@@ -84,8 +84,8 @@ static void parts_free(struct parts *p)
 }
 
 /* The part has the wipes and clears that `t` has now. `t` is NULL for a part without keys. */
-static void parts_add(struct parts *p, const struct buf *lo, const struct buf *hi,
-                      const struct memtable *t, struct bytes record_key, struct bytes record)
+static void layers_parts_add(struct parts *p, const struct buf *lo, const struct buf *hi,
+                             const struct memtable *t, struct bytes record_key, struct bytes record)
 {
     p->list = mem_realloc(p->list, (p->count + 1) * sizeof *p->list);
     struct part *part = &p->list[p->count++];
@@ -128,8 +128,8 @@ void layers_free(struct layers *s)
     if (s->owns_cache) value_cache_free(s->cache);
     ranges_deinit(&s->flush.trash);
     mem_free(s->flush.wipe);
-    parts_free(&s->flush.parts);
-    parts_free(&s->split_parts);
+    layers_parts_free(&s->flush.parts);
+    layers_parts_free(&s->split_parts);
     range_set_deinit(&s->holes), range_set_deinit(&s->flush.discarded);
     range_set_deinit(&s->discarded), range_set_deinit(&s->newly_discarded);
     buf_deinit(&s->record);
@@ -230,8 +230,8 @@ enum engine_result layers_read(struct layers *s, struct bytes key, enum layers_r
 }
 
 /* Adds all layers that are visible at position `upto` to the iterator. */
-static void merge_add_layers(const struct layers *s, struct merge_iter *m, uint64_t upto,
-                             bool block)
+static void layers_merge_add_layers(const struct layers *s, struct merge_iter *m, uint64_t upto,
+                                    bool block)
 {
     merge_iter_add_memtable(m, s->memtable, upto);
     if (memtable_last_wipe(s->memtable, upto)) return;
@@ -246,7 +246,8 @@ static void merge_add_layers(const struct layers *s, struct merge_iter *m, uint6
 
 /* Ends a new iterator at the first hole in its direction. Returns the result for reaching its end.
  */
-static enum engine_result merge_stop_at_hole(struct merge_iter *m, const struct range_set *holes)
+static enum engine_result layers_merge_stop_at_hole(struct merge_iter *m,
+                                                    const struct range_set *holes)
 {
     struct engine_range range = {m->lo, m->hi};
     if (!range_set_stop_at(holes, &range, m->reverse)) return ENGINE_ABSENT;
@@ -256,9 +257,9 @@ static enum engine_result merge_stop_at_hole(struct merge_iter *m, const struct 
 }
 
 /* Calls `each` for the iterator's rows, then releases the iterator. */
-static enum engine_result merge_visit(struct merge_iter *m, enum engine_result at_end,
-                                      bool (*each)(void *ctx, struct bytes key, struct bytes value),
-                                      void *ctx)
+static enum engine_result
+layers_merge_visit(struct merge_iter *m, enum engine_result at_end,
+                   bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx)
 {
     struct bytes key, value;
     enum engine_result result;
@@ -274,11 +275,11 @@ layers_visit(struct layers *s, struct merge_iter *m, uint64_t upto, bool block,
              bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx)
 {
     ASSERT(m->hi.size > 0);
-    enum engine_result at_end = merge_stop_at_hole(m, &s->holes);
-    if (merge_stop_at_hole(m, &s->discarded) == ENGINE_E_IO) at_end = ENGINE_E_IO;
+    enum engine_result at_end = layers_merge_stop_at_hole(m, &s->holes);
+    if (layers_merge_stop_at_hole(m, &s->discarded) == ENGINE_E_IO) at_end = ENGINE_E_IO;
     if (bytes_compare(m->lo, m->hi) >= 0) return at_end;
-    merge_add_layers(s, m, upto, block);
-    return merge_visit(m, at_end, each, ctx);
+    layers_merge_add_layers(s, m, upto, block);
+    return layers_merge_visit(m, at_end, each, ctx);
 }
 
 enum engine_result layers_range(struct layers *s, struct bytes lo, struct bytes hi, bool reverse,
@@ -411,10 +412,10 @@ layers_pin_fetch_range(const struct layers_pin *p, struct bytes lo, struct bytes
 {
     struct merge_iter m;
     merge_iter_init(&m, lo, hi, false);
-    enum engine_result at_end = merge_stop_at_hole(&m, &p->holes);
+    enum engine_result at_end = layers_merge_stop_at_hole(&m, &p->holes);
     if (bytes_compare(m.lo, m.hi) >= 0) return at_end;
     if (pin_merge_memtables(p, &m)) merge_iter_add_engine(&m, p->engine, NULL, true);
-    return merge_visit(&m, at_end, each, ctx);
+    return layers_merge_visit(&m, at_end, each, ctx);
 }
 
 enum engine_result layers_pin_range(const struct layers_pin *p, struct bytes lo, struct bytes hi,
@@ -423,10 +424,10 @@ enum engine_result layers_pin_range(const struct layers_pin *p, struct bytes lo,
 {
     struct merge_iter m;
     merge_iter_init(&m, lo, hi, false);
-    enum engine_result at_end = merge_stop_at_hole(&m, &p->holes);
+    enum engine_result at_end = layers_merge_stop_at_hole(&m, &p->holes);
     if (bytes_compare(m.lo, m.hi) >= 0) return at_end;
     if (pin_merge_memtables(p, &m)) merge_iter_add_snapshot(&m, p->engine, p->snap);
-    return merge_visit(&m, at_end, each, ctx);
+    return layers_merge_visit(&m, at_end, each, ctx);
 }
 
 enum engine_result
@@ -435,10 +436,10 @@ layers_pin_lookup_range(const struct layers_pin *p, struct bytes lo, struct byte
 {
     struct merge_iter m;
     merge_iter_init(&m, lo, hi, reverse);
-    enum engine_result at_end = merge_stop_at_hole(&m, &p->holes);
+    enum engine_result at_end = layers_merge_stop_at_hole(&m, &p->holes);
     if (bytes_compare(m.lo, m.hi) >= 0) return at_end;
     if (pin_merge_memtables(p, &m)) merge_iter_add_engine(&m, p->engine, p->snap, true);
-    return merge_visit(&m, at_end, each, ctx);
+    return layers_merge_visit(&m, at_end, each, ctx);
 }
 
 static enum engine_result pin_get_engine(const struct layers_pin *p, struct engine_iter **scan,
@@ -791,7 +792,7 @@ bool layers_may_fill(const struct layers *s)
 }
 
 /* Lists the applied trash, whose prefixes are borrowed from the memtables. */
-static void find_trash(const struct layers *s, struct ranges *trash)
+static void layers_find_trash(const struct layers *s, struct ranges *trash)
 {
     ranges_add_trash(trash, s->memtable, s->applied);
     if (s->immutable) ranges_add_trash(trash, s->immutable, s->applied);
@@ -805,7 +806,7 @@ bool layers_fill(struct layers *s, struct engine_range range, struct engine_sour
     size_t trash_at = 0;
     bool deleted, filled = true;
     ASSERT(layers_may_fill(s));
-    find_trash(s, &trash);
+    layers_find_trash(s, &trash);
     while (filled && rows->next(rows->ctx, &key, &value, &deleted)) {
         ASSERT(in_range(s, key));
         if (ranges_cover(&trash, &trash_at, key)) continue;
@@ -840,7 +841,7 @@ struct layers_rows *layers_rows_new(struct layers *s)
     struct layers_rows *r = mem_zalloc(sizeof *r);
     r->pin = layers_pin_new(s);
     range_set_deinit(&r->pin->holes);
-    find_trash(s, &r->trash);
+    layers_find_trash(s, &r->trash);
     return r;
 }
 
@@ -971,7 +972,7 @@ static void flush_succeeded(struct layers *s)
         buf_clear(&s->record);
         buf_append_bytes(&s->record, buf_bytes(&p->record));
     }
-    parts_free(&f->parts);
+    layers_parts_free(&f->parts);
     memtable_free(s->immutable);
     s->immutable = NULL;
     f->has_fill = false;
@@ -1101,10 +1102,10 @@ static void layers_freeze(struct layers *s, struct bytes record)
     s->flush.has_fill |= s->has_fill;
     s->has_fill = false;
     range_set_deinit(&s->newly_discarded);
-    parts_free(parts);
+    layers_parts_free(parts);
     *parts = s->split_parts;
     s->split_parts = (struct parts){0};
-    parts_add(parts, &s->lo, &s->hi, s->immutable, buf_bytes(&s->applied_key), record);
+    layers_parts_add(parts, &s->lo, &s->hi, s->immutable, buf_bytes(&s->applied_key), record);
     qsort(parts->list, parts->count, sizeof *parts->list, part_compare);
     end_borrowing(s);
 }
@@ -1168,7 +1169,7 @@ void layers_narrow(struct layers *s, struct bytes at, struct bytes record_key, s
     ASSERT(!memtable_has_pending(s->memtable) &&
            !bytes_equal(record_key, buf_bytes(&s->applied_key)));
     buf_append_bytes(&lo, at);
-    parts_add(&s->split_parts, &lo, &s->hi, s->memtable, record_key, record);
+    layers_parts_add(&s->split_parts, &lo, &s->hi, s->memtable, record_key, record);
     s->split_parts.list[s->split_parts.count - 1].has_holes =
         range_set_overlaps(&s->holes, (struct engine_range){at, buf_bytes(&s->hi)});
     memtable_narrow(s->memtable, at);
@@ -1191,7 +1192,7 @@ void layers_widen(struct layers *s, struct bytes new_hi, struct bytes record_key
     ASSERT(bytes_compare(buf_bytes(&s->hi), new_hi) < 0);
     ASSERT(bytes_compare(new_hi, buf_bytes(&s->applied_key)) <= 0);
     ASSERT(!layers_has_wipe(s) && !memtable_has_pending(s->memtable));
-    parts_add(&s->split_parts, &none, &none, NULL, record_key, record);
+    layers_parts_add(&s->split_parts, &none, &none, NULL, record_key, record);
     buf_clear(&s->hi);
     buf_append_bytes(&s->hi, new_hi);
     end_borrowing(s);
@@ -1257,13 +1258,13 @@ enum engine_result layers_each_live(struct layers *s,
         clear_plan_deinit(&plan);
         return ENGINE_E_IO;
     }
-    find_trash(s, &trash);
+    layers_find_trash(s, &trash);
 
     struct merge_iter m;
     struct bytes key, value;
     size_t trash_at = 0;
     merge_iter_init(&m, buf_bytes(&s->lo), buf_bytes(&s->hi), false);
-    merge_add_layers(s, &m, s->applied, true);
+    layers_merge_add_layers(s, &m, s->applied, true);
     enum engine_result result;
     while ((result = merge_iter_next(&m, &key, &value)) == ENGINE_FOUND) {
         if (ranges_cover(&trash, &trash_at, key) || clear_plan_is_garbage(&plan, key)) continue;
@@ -1307,7 +1308,7 @@ struct layers_digest *layers_digest_new(struct layers *s)
     d->pin = layers_pin_new(s);
     d->from = buf_copy(buf_bytes(&s->lo));
     d->hi = buf_copy(buf_bytes(&s->hi));
-    find_trash(s, &d->trash);
+    layers_find_trash(s, &d->trash);
     return d;
 }
 
