@@ -159,7 +159,8 @@ static inline bool run_read(struct counted_map_rows *r, uint64_t id, struct byte
 }
 
 /* Like run_read, but a miss takes `prefetch_all` into account. */
-static bool run_load(struct counted_map *e, uint64_t id, struct bytes *run, struct buf **copy)
+static bool counted_map_run_load(struct counted_map *e, uint64_t id, struct bytes *run,
+                                 struct buf **copy)
 {
     bool had_missed = e->rows->view->missed;
     if (run_read(e->rows, id, run, copy)) return true;
@@ -197,7 +198,7 @@ static bool read_below(struct counted_map *e, struct bytes run, uint64_t rank,
     return true;
 }
 
-static void read_ahead(struct counted_map *e, struct rank_range range)
+static void counted_map_read_ranks(struct counted_map *e, struct rank_range range)
 {
     struct lookahead l = {0};
     if (!e->rows->view->missed || !range.levels) return;
@@ -209,7 +210,7 @@ static void read_ahead(struct counted_map *e, struct rank_range range)
 
 void counted_map_read_ahead(struct counted_map *e, uint64_t from, uint64_t count)
 {
-    if (count) read_ahead(e, (struct rank_range){from, from + count, e->depth});
+    if (count) counted_map_read_ranks(e, (struct rank_range){from, from + count, e->depth});
 }
 
 void counted_map_read_end(struct counted_map *e, bool last, uint64_t count)
@@ -406,12 +407,12 @@ static bool load_entry(const struct counted_map *e, struct counted_map_cursor *p
 }
 
 /* Loads the child that the cursor selects at level `l`, and moves to the child's first entry. */
-static bool descend(struct counted_map *e, struct counted_map_cursor *p, unsigned l)
+static bool counted_map_descend(struct counted_map *e, struct counted_map_cursor *p, unsigned l)
 {
     struct child_ref b = child_ref_read(entry_read(p->level[l].run, p->level[l].at).value);
     p->level[l + 1].id = b.id;
     p->level[l + 1].at = 0;
-    return run_load(e, b.id, &p->level[l + 1].run, &p->level[l + 1].copy);
+    return counted_map_run_load(e, b.id, &p->level[l + 1].run, &p->level[l + 1].copy);
 }
 
 static void cursor_at_root(const struct counted_map *e, struct counted_map_cursor *p)
@@ -494,7 +495,7 @@ static bool descend_right(struct counted_map *e, uint64_t rank, struct counted_m
 {
     for (unsigned l = 0; l < e->depth; l++) {
         p->level[l].at = entry_before(p->level[l].run, p->level[l].run.size);
-        if (!descend(e, p, l)) return false;
+        if (!counted_map_descend(e, p, l)) return false;
     }
     struct bytes run = p->level[e->depth].run;
     p->level[e->depth].at = rank == e->count ? run.size : entry_before(run, run.size);
@@ -509,7 +510,7 @@ bool counted_map_at(struct counted_map *e, uint64_t rank, struct counted_map_cur
     if (e->count - rank <= 1) return descend_right(e, rank, p);
     for (unsigned l = 0; l < e->depth; l++) {
         choose_by_rank(p, l, rank);
-        if (!descend(e, p, l)) return false;
+        if (!counted_map_descend(e, p, l)) return false;
     }
     struct bytes run = p->level[e->depth].run;
     size_t at = 0;
@@ -525,7 +526,7 @@ static bool search(struct counted_map *e, struct bytes key, struct counted_map_c
     cursor_at_root(e, p);
     for (unsigned l = 0; l < e->depth; l++) {
         choose_by_key(p, l, &sought);
-        if (!descend(e, p, l)) return false;
+        if (!counted_map_descend(e, p, l)) return false;
     }
     struct bytes run = p->level[e->depth].run;
     size_t at = 0;
@@ -555,7 +556,7 @@ static bool next_run(struct counted_map *e, struct counted_map_cursor *p)
         if (end == p->level[l].run.size) continue;
         p->level[l].at = end;
         for (; l < e->depth; l++)
-            if (!descend(e, p, l)) return false;
+            if (!counted_map_descend(e, p, l)) return false;
         return load_entry(e, p);
     }
     return false;
@@ -608,7 +609,7 @@ static struct counted_map_entry *list_below(struct counted_map *e, struct bytes 
         struct entry x = entry_read(run, at);
         struct bytes child;
         struct buf *copy;
-        if (!run_load(e, child_ref_read(x.value).id, &child, &copy)) return NULL;
+        if (!counted_map_run_load(e, child_ref_read(x.value).id, &child, &copy)) return NULL;
         next = list_below(e, child, levels - 1, next, end);
         at = x.end;
     }
@@ -631,7 +632,7 @@ static bool previous_run(struct counted_map *e, struct counted_map_cursor *p)
     while (p->level[l].at == 0) l--;
     for (; l < e->depth; l++) {
         p->level[l].at = entry_before(p->level[l].run, p->level[l].at);
-        if (!descend(e, p, l)) return false;
+        if (!counted_map_descend(e, p, l)) return false;
         p->level[l + 1].at = p->level[l + 1].run.size;
     }
     return true;
@@ -948,7 +949,9 @@ static bool merge_with_sibling(struct counted_map *e, struct counted_map_cursor 
     struct child_ref a = child_ref_read(left.value), b = child_ref_read(right.value);
     struct bytes whole[2];
     struct buf *copy;
-    if (!run_load(e, a.id, &whole[0], &copy) || !run_load(e, b.id, &whole[1], &copy)) return false;
+    if (!counted_map_run_load(e, a.id, &whole[0], &copy) ||
+        !counted_map_run_load(e, b.id, &whole[1], &copy))
+        return false;
     if (whole[0].size + whole[1].size > max - max / 4) return true;
 
     struct buf one = buf_copy(whole[0]), entry = {0};
@@ -982,7 +985,7 @@ static bool collapse_root(struct counted_map *e)
         struct buf *copy;
         if (only.end < e->root.size) return true;
         uint64_t id = child_ref_read(only.value).id;
-        if (!run_load(e, id, &run, &copy)) return false;
+        if (!counted_map_run_load(e, id, &run, &copy)) return false;
         if (run.size > (e->depth > 1 ? COUNTED_MAP_INNER_BYTES : COUNTED_MAP_LEAF_BYTES))
             return true;
         struct buf root = buf_copy(run);
@@ -1046,7 +1049,7 @@ static uint64_t remove_whole_leaf(struct counted_map *e, struct counted_map_curs
     cursor_at_root(e, p);
     for (unsigned l = 0; l < e->depth; l++) {
         choose_by_rank(p, l, from);
-        if (l + 1 < e->depth && !descend(e, p, l)) return 0;
+        if (l + 1 < e->depth && !counted_map_descend(e, p, l)) return 0;
     }
     unsigned l = e->depth - 1u;
     struct child_ref b = child_ref_read(entry_read(p->level[l].run, p->level[l].at).value);
@@ -1106,7 +1109,8 @@ bool counted_map_remove_at(struct counted_map *e, struct counted_map_cursor *p)
 static bool removal_read_ahead(struct counted_map *e, uint64_t from, uint64_t count, bool leaves)
 {
     if (e->depth)
-        read_ahead(e, (struct rank_range){from, from + count, e->depth - (leaves ? 0u : 1u)});
+        counted_map_read_ranks(
+            e, (struct rank_range){from, from + count, e->depth - (leaves ? 0u : 1u)});
     return false;
 }
 
@@ -1178,7 +1182,7 @@ static bool run_is_valid(struct counted_map *e, struct bytes run, unsigned l,
             inner.to = entry_read(run, at).key;
             inner.has_upper = true;
         }
-        if (!run_load(e, b.id, &under, &copy) || !under.size) return false;
+        if (!counted_map_run_load(e, b.id, &under, &copy) || !under.size) return false;
         if (!run_is_valid(e, under, l + 1, &inner, b.count, runs)) return false;
         ++*runs;
         counted += b.count;
