@@ -197,7 +197,7 @@ static void reply_ranks(struct counted_map *e, const uint64_t *rank, uint64_t co
     lookahead_end(e->rows->view, &l);
 }
 
-static void reply_list(const struct compact_list *l, struct reply *out)
+static void set_reply_list(const struct compact_list *l, struct reply *out)
 {
     size_t size_max = 0;
     for (uint32_t i = 0; i < l->count; i++)
@@ -214,7 +214,7 @@ static void reply_members(struct collection *c, struct reply *out)
     if (compact_fits(&c->o)) {
         struct compact_list l;
         compact_list_members(e, &l);
-        return reply_list(&l, out);
+        return set_reply_list(&l, out);
     }
     e->rows->prefetch_all = true;
     for (bool more = counted_map_at(e, 0, &p); more; more = counted_map_next(e, &p))
@@ -571,7 +571,7 @@ static void put_held(struct result *r)
 {
     if (!r->held) return;
     compact_sort_members(r->held, r->into ? r->held_source : NULL);
-    r->out ? reply_list(r->held, r->out) : store_held(r);
+    r->out ? set_reply_list(r->held, r->out) : store_held(r);
 }
 
 /* prefetch_hint declares that `walked` members will be looked up in each set. Rows on another node
@@ -721,17 +721,17 @@ static void combine(struct view *v, const struct cmd_args *a, combine_fn *fn, st
     sources_end(&s);
 }
 
-static void cmd_sinter(struct view *v, const struct cmd_args *a, struct reply *out)
+static void sets_sinter(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     combine(v, a, intersect, out);
 }
 
-static void cmd_sunion(struct view *v, const struct cmd_args *a, struct reply *out)
+static void sets_sunion(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     combine(v, a, set_union, out);
 }
 
-static void cmd_sdiff(struct view *v, const struct cmd_args *a, struct reply *out)
+static void sets_sdiff(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     combine(v, a, subtract, out);
 }
@@ -759,17 +759,17 @@ static void store(struct view *v, const struct cmd_args *a, combine_fn *fn, stru
     collection_end(&c);
 }
 
-static void cmd_sinterstore(struct view *v, const struct cmd_args *a, struct reply *out)
+static void sets_sinterstore(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     store(v, a, intersect, out);
 }
 
-static void cmd_sunionstore(struct view *v, const struct cmd_args *a, struct reply *out)
+static void sets_sunionstore(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     store(v, a, set_union, out);
 }
 
-static void cmd_sdiffstore(struct view *v, const struct cmd_args *a, struct reply *out)
+static void sets_sdiffstore(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     store(v, a, subtract, out);
 }
@@ -800,17 +800,17 @@ static void count(struct view *v, const struct cmd_args *a, combine_fn *fn, bool
     sources_end(&s);
 }
 
-static void cmd_sintercard(struct view *v, const struct cmd_args *a, struct reply *out)
+static void sets_sintercard(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     count(v, a, intersect, false, out);
 }
 
-static void cmd_sunioncard(struct view *v, const struct cmd_args *a, struct reply *out)
+static void sets_sunioncard(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     count(v, a, set_union, true, out);
 }
 
-static void cmd_sdiffcard(struct view *v, const struct cmd_args *a, struct reply *out)
+static void sets_sdiffcard(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     count(v, a, subtract, false, out);
 }
@@ -931,27 +931,27 @@ const struct command sets_commands[] = {
     {"scard", NULL, 2, CMD_READONLY | CMD_FAST, KEY, .fn = cmd_scard, .since = "1.0.0",
      .complexity = "O(1)", .summary = "Returns the number of members in a set", .syntax = "key",
      .specs = SPECS_INSPECTS},
-    {"sdiff", NULL, -2, CMD_READONLY, KEYS, .fn = cmd_sdiff, .since = "1.0.0",
+    {"sdiff", NULL, -2, CMD_READONLY, KEYS, .fn = sets_sdiff, .since = "1.0.0",
      .complexity = "At most O(N) where N is the total size of all sets",
      .summary = "Returns the members of the first set that are in none of the other sets",
      .syntax = "key [key ...]"},
-    {"sdiffcard", NULL, -3, COUNT, .fn = cmd_sdiffcard, .since = "8.10.0",
+    {"sdiffcard", NULL, -3, COUNT, .fn = sets_sdiffcard, .since = "8.10.0",
      .complexity = "At most O(N) where N is the total size of all sets",
      .summary = "Counts the members of the first set that are in none of the other sets",
      .syntax = "numkeys key [key ...] [LIMIT limit]"},
-    {"sdiffstore", NULL, -3, CMD_WRITE | CMD_DENYOOM, KEYS, .fn = cmd_sdiffstore, .since = "1.0.0",
+    {"sdiffstore", NULL, -3, CMD_WRITE | CMD_DENYOOM, KEYS, .fn = sets_sdiffstore, .since = "1.0.0",
      .complexity = "At most O(N) where N is the total size of all sets",
      .summary = "Stores the members of the first set that are in none of the other sets",
      .syntax = "destination key [key ...]", .specs = SPECS_STORES_FROM_REST,
      .keymiss = KEYMISS_SOURCES, .traits = CMD_OVERWRITES},
-    {"sinter", NULL, -2, CMD_READONLY, KEYS, .fn = cmd_sinter, .since = "1.0.0",
+    {"sinter", NULL, -2, CMD_READONLY, KEYS, .fn = sets_sinter, .since = "1.0.0",
      .complexity = "O(N * M) where N is the size of the smallest set, M the number of sets",
      .summary = "Returns the intersection of sets", .syntax = "key [key ...]"},
-    {"sintercard", NULL, -3, COUNT, .fn = cmd_sintercard, .since = "7.0.0",
+    {"sintercard", NULL, -3, COUNT, .fn = sets_sintercard, .since = "7.0.0",
      .complexity = "O(N * M) where N is the size of the smallest set, M the number of sets",
      .summary = "Returns the size of the intersection of sets",
      .syntax = "numkeys key [key ...] [LIMIT limit]"},
-    {"sinterstore", NULL, -3, CMD_WRITE | CMD_DENYOOM, KEYS, .fn = cmd_sinterstore,
+    {"sinterstore", NULL, -3, CMD_WRITE | CMD_DENYOOM, KEYS, .fn = sets_sinterstore,
      .since = "1.0.0",
      .complexity = "O(N * M) where N is the size of the smallest set, M the number of sets",
      .summary = "Stores the intersection of sets", .syntax = "destination key [key ...]",
@@ -984,14 +984,14 @@ const struct command sets_commands[] = {
     {"sscan", NULL, -3, CMD_READONLY, KEY, .fn = cmd_sscan, .since = "2.8.0",
      .complexity = "O(COUNT) a call", .summary = "Iterates over the members of a set with a cursor",
      .syntax = "key cursor [MATCH pattern] [COUNT count]"},
-    {"sunion", NULL, -2, CMD_READONLY, KEYS, .fn = cmd_sunion, .since = "1.0.0",
+    {"sunion", NULL, -2, CMD_READONLY, KEYS, .fn = sets_sunion, .since = "1.0.0",
      .complexity = "O(N) where N is the total size of all sets",
      .summary = "Returns the union of sets", .syntax = "key [key ...]"},
-    {"sunioncard", NULL, -3, COUNT, .fn = cmd_sunioncard, .since = "8.10.0",
+    {"sunioncard", NULL, -3, COUNT, .fn = sets_sunioncard, .since = "8.10.0",
      .complexity = "O(N) where N is the total size of all sets",
      .summary = "Returns the size of the union of sets. The count is exact even with APPROX",
      .syntax = "numkeys key [key ...] [APPROX] [LIMIT limit]"},
-    {"sunionstore", NULL, -3, CMD_WRITE | CMD_DENYOOM, KEYS, .fn = cmd_sunionstore,
+    {"sunionstore", NULL, -3, CMD_WRITE | CMD_DENYOOM, KEYS, .fn = sets_sunionstore,
      .since = "1.0.0", .complexity = "O(N) where N is the total size of all sets",
      .summary = "Stores the union of sets", .syntax = "destination key [key ...]",
      .specs = SPECS_STORES_FROM_REST, .keymiss = KEYMISS_SOURCES, .traits = CMD_OVERWRITES},
