@@ -365,7 +365,7 @@ static void request_error(struct request *r, enum failure why)
 
 static bool is_for_client(const struct request *r);
 
-static void time_out(struct request *r)
+static void request_time_out(struct request *r)
 {
     enum timeout_cause cause = request_timeout_cause(r);
     if (is_for_client(r) && !txn_is_group_command(r->command)) timeout_count(r->node, cause);
@@ -936,7 +936,7 @@ enum attempt request_evaluate(struct request *r, struct group *g)
     if (attempt(r, g) == ATTEMPT_FINISHED) return ATTEMPT_FINISHED;
     bool is_locked = r->state == REQUEST_WAITING && r->wait_reason == WAIT_LOCK;
     if (!is_locked || !request_is_late(r) || !has_old_lock(g)) return ATTEMPT_WAITING;
-    time_out(r);
+    request_time_out(r);
     return ATTEMPT_FINISHED;
 }
 
@@ -1186,7 +1186,7 @@ static void request_try(struct request *r, struct group *g)
     }
     r->forward.alone = false;
     if (request_is_late(r) && !r->wait.replicas && !group_leader_is_reachable(g))
-        return time_out(r);
+        return request_time_out(r);
     (void)waits_for(r, g, WAIT_LEADER);
     const struct peer *leader = node_peer(g->node, group_leader_node(g));
     /* the connection's backlog is full; retry at the next tick */
@@ -1541,7 +1541,7 @@ void request_expired(struct request *r)
     }
     switch (r->state) {
     case REQUEST_WAITING:
-        if (!r->origin.node) return time_out(r);
+        if (!r->origin.node) return request_time_out(r);
         leader_order_fence_set(r); /* its client's node decides whether the next one may run */
         request_fail(r, WIRE_NOT_DONE);
         break;
@@ -1605,7 +1605,7 @@ void request_check_deadlines(struct timer *timer)
         request_update_deadline(r, before);
         if (is_overdue(r) && may_run_at_leader(r)) request_allow_for_script(r);
         if (is_refused_early(r))
-            time_out(r);
+            request_time_out(r);
         else if (is_overdue(r))
             request_expired(r);
     }
