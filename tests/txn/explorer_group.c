@@ -1,7 +1,7 @@
 /* A group in the transaction model checker: its rows, a log whose last entries are not yet chosen,
  * and a leader with a lock table. The real commands are evaluated on a view, as in a node
- * (node/router/request.c, node/replica/txn_locks.c). The lock table is rebuilt from the world
- * before each command, and stored back afterwards. */
+ * (node/router/request_evaluate.c, node/replica/txn_locks.c). The lock table is rebuilt from the
+ * world before each command, and stored back afterwards. */
 #include "explorer.h"
 
 #include "base/assert.h"

@@ -117,7 +117,7 @@ void request_set_state(struct request *r, enum request_state state);
  * may start now. request_set_state calls it. */
 void request_report_order(struct request *r);
 
-/* ---- request.c ---- */
+/* ---- request.c and its parts ---- */
 /* Handles a command that peer `p` forwarded on `conn`. If `frame` is not NULL, it contains the
  * arguments and may be retained instead of copying them. */
 void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_command *w,

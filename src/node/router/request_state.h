@@ -31,7 +31,7 @@ struct request_charge {
     uint64_t compute_ns;
 };
 
-/* The peer that forwarded the request to this node (request.c). */
+/* The peer that forwarded the request to this node (request_peer.c). */
 struct request_origin {
     uint16_t node;        /* the peer's node id; 0: the request was not forwarded to this node */
     struct io_conn *conn; /* the connection on which it arrived; NULL once that has closed */
@@ -193,7 +193,7 @@ struct request_trace {
     struct timeline *timeline; /* the steps recorded at the leader */
 };
 
-/* The state of a request that waits for keys that a transaction has locked (request.c). */
+/* The state of a request that waits for keys that a transaction has locked (request_evaluate.c). */
 struct request_lock {
     struct lock_wait wait;    /* WAIT_LOCK: it is not retried while this key blocks it */
     struct lock_claim *claim; /* its place in the group's lock queue; NULL: none */

@@ -2,7 +2,7 @@
  * the group has no leader, and resends the command as long as it certainly had no effect. The
  * result is a value, or a failure with its text (redis/protocol/reply_parse.h).
  *
- * All waiting of a command happens in request_evaluate (request.c): for a leader, for keys that a
+ * All waiting of a command happens in request_evaluate.c: for a leader, for keys that a
  * transaction has locked, for the disk, or for capacity.
  *
  * Guarantees: one client's commands for one group run in order, no command runs twice, and each
