@@ -220,7 +220,7 @@ static void record_hello(const struct node *n, struct peer *p, const struct wire
 
 /* Validates a HELLO and returns the peer that it names. Returns NULL if the connection must be
  * closed; any rejection has been written to it. */
-static struct peer *hello_check(struct node *n, struct io_conn *c, const struct wire_hello *h)
+static struct peer *peer_hello_check(struct node *n, struct io_conn *c, const struct wire_hello *h)
 {
     char text[256];
     /* this node has not finished joining, although the peer already knows it */
@@ -278,13 +278,13 @@ static struct peer *hello_check(struct node *n, struct io_conn *c, const struct 
 
 /* Returns true if the HELLO may come from a copy of the peer, and then makes this node dial the
  * address in it. */
-static bool hello_needs_dial(struct node *n, struct peer *p, const struct wire_hello *h)
+static bool peer_hello_needs_dial(struct node *n, struct peer *p, const struct wire_hello *h)
 {
     if (rollback_may_check(n, p, h)) return false;
     copy_text(p->claims.address, sizeof p->claims.address, h->peer);
     if (p->claims.run == h->history.id[0]) return true;
     p->claims.run = h->history.id[0];
-    /* Copies that take turns must not keep postponing the end of a dial (close_if_overdue). */
+    /* Copies that take turns must not keep postponing the end of a dial (peer_close_if_overdue). */
     if (!p->out || p->claims.since + PEER_CONNECT_NS <= p->dial_at) p->claims.since = n->now;
     if (!p->out) p->dial_at = n->transport.visit_at = 0;
     return true;
@@ -292,8 +292,8 @@ static bool hello_needs_dial(struct node *n, struct peer *p, const struct wire_h
 
 /* Records the sender of a HELLO as the peer. Returns false, and writes the rejection to the
  * connection, if its disk was rolled back. */
-static bool hello_admit(struct node *n, struct io_conn *c, struct peer *p,
-                        const struct wire_hello *h)
+static bool peer_hello_admit(struct node *n, struct io_conn *c, struct peer *p,
+                             const struct wire_hello *h)
 {
     address_clear_suspect(n, h->history.id[0]);
     if (rollback_detect(n, p, h)) {
@@ -350,7 +350,7 @@ static void on_paxos(struct node *n, struct peer *p, struct bytes payload, struc
  * to this node's own data directory id, so it cannot come from another cluster that now has the
  * peer's address. A node that was removed while offline may still hold replicas, but those were
  * rebuilt elsewhere first. With --seeds, a removed node waits or rejoins instead (seeds.c). */
-static void on_refuse(struct node *n, struct peer *p, struct bytes payload)
+static void peer_on_refuse(struct node *n, struct peer *p, struct bytes payload)
 {
     struct refusal r = refusal_get(payload);
     if (r.code == REFUSAL_UNREACHED) {
@@ -433,8 +433,8 @@ static bool on_repair(struct peer *p, struct bytes payload)
 
 /* Dispatches one frame. `whole` is the shared buffer that contains the payload if a reference to it
  * may be kept, otherwise NULL. Returns false if the connection must be closed. */
-static bool on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t type,
-                     struct bytes payload, struct shared_buf *whole)
+static bool peer_on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t type,
+                          struct bytes payload, struct shared_buf *whole)
 {
     switch (type) {
     case WIRE_HEARTBEAT:
@@ -495,7 +495,7 @@ static bool on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t 
     case WIRE_RECEIPTS:
         if (!in_doubt_on_frame(p, c, payload)) break;
         return true;
-    case WIRE_REFUSE: on_refuse(n, p, payload); return false;
+    case WIRE_REFUSE: peer_on_refuse(n, p, payload); return false;
     default:
         if (on_feature_frame(p, type, payload)) return true;
     }
@@ -567,7 +567,7 @@ static bool on_handshake_frame(struct node *n, struct io_conn *c, uint8_t type,
         address_on_probe(n, wire_probe_run(payload));
         seeds_on_probe(n, c, payload);
     } else if (type == WIRE_REFUSE && dialled) {
-        on_refuse(n, dialled, payload);
+        peer_on_refuse(n, dialled, payload);
     }
     return *peer != NULL;
 }
@@ -593,7 +593,7 @@ static size_t take_frames(struct node *n, struct io_conn *c, struct bytes in, st
         if (!good)
             n->stats.bad_frames++;
         else
-            good = *peer ? on_frame(n, *peer, c, type, payload, whole)
+            good = *peer ? peer_on_frame(n, *peer, c, type, payload, whole)
                          : on_handshake_frame(n, c, type, payload, peer);
         shared_buf_release(whole);
         if (!good) return SIZE_MAX;
@@ -659,10 +659,10 @@ static void in_lost(struct peer *p)
 
 static struct peer *in_hello(struct node *n, struct io_conn *c, const struct wire_hello *h)
 {
-    struct peer *p = hello_check(n, c, h);
+    struct peer *p = peer_hello_check(n, c, h);
     if (!p) return NULL;
-    bool needs_dial = hello_needs_dial(n, p, h);
-    if (!needs_dial && !hello_admit(n, c, p, h)) return NULL;
+    bool needs_dial = peer_hello_needs_dial(n, p, h);
+    if (!needs_dial && !peer_hello_admit(n, c, p, h)) return NULL;
     /* The address has changed hands, or a third party forwards the connection. The two nodes
      * exchange their addresses, but the peer's working connection must not be replaced. */
     if (handshake_is_misdirected(n, c)) {
@@ -728,7 +728,7 @@ static size_t in_data(void *ctx, struct io_conn *c, struct bytes in)
     return in.size;
 }
 
-static void in_disconnect(struct peer *p)
+static void peer_close_in(struct peer *p)
 {
     struct io_conn *c = p->in;
     if (!c) return;
@@ -749,7 +749,7 @@ const struct io_handler peer_in_handler = {
 
 /* ---- outgoing connections ---- */
 
-static void out_down(struct peer *p)
+static void peer_close_out(struct peer *p)
 {
     struct node *n = p->node;
     p->out = NULL;
@@ -779,10 +779,10 @@ static void out_opened(void *ctx, struct io_conn *c)
 
 static struct peer *out_hello(struct node *n, struct io_conn *c, const struct wire_hello *h)
 {
-    struct peer *p = hello_check(n, c, h), *dialled = c->user;
+    struct peer *p = peer_hello_check(n, c, h), *dialled = c->user;
     if (!p) return NULL;
     if (p == dialled) p->claims.reached_run = h->history.id[0];
-    bool is_peer = !hello_needs_dial(n, p, h) && hello_admit(n, c, p, h) && p == dialled;
+    bool is_peer = !peer_hello_needs_dial(n, p, h) && peer_hello_admit(n, c, p, h) && p == dialled;
     if (is_peer) {
         p->out_hello_pending = true;
         finish_handshake(p);
@@ -800,7 +800,7 @@ static size_t out_data(void *ctx, struct io_conn *c, struct bytes in)
     if (done != SIZE_MAX) return done;
     if (!n->lifecycle.dead) {
         io_conn_close(c, false);
-        out_down(p);
+        peer_close_out(p);
     }
     return in.size;
 }
@@ -817,7 +817,7 @@ static void out_closed(void *ctx, struct io_conn *c, int error)
                   c->peer);
     /* Another try costs a round trip, whereas the next direct dial would wait for its timeout. */
     if (p->relay && !p->out_ready) p->tries_relay = ++p->relay_failures % RELAY_TRIES;
-    out_down(p);
+    peer_close_out(p);
     p->watch.error = error ? -error : -1;
 }
 
@@ -830,13 +830,13 @@ static void out_drained(void *ctx, struct io_conn *c)
 static const struct io_handler peer_out_handler = {
     .opened = out_opened, .data = out_data, .drained = out_drained, .closed = out_closed};
 
-static void dial(struct peer *p, const char *address)
+static void peer_dial(struct peer *p, const char *address)
 {
     struct node *n = p->node;
     ASSERT(!p->out && !p->out_ready);
     p->out = peer_tls_connect(n, address, &peer_out_handler, p, &p->auth);
     if (!p->out) {
-        out_down(p);
+        peer_close_out(p);
         return;
     }
     io_conn_set_user(p->out, p);
@@ -845,7 +845,7 @@ static void dial(struct peer *p, const char *address)
     if (p->auth.state == PEER_AUTH_DONE) out_send_hello(p);
 }
 
-static void close_if_overdue(struct peer *p)
+static void peer_close_if_overdue(struct peer *p)
 {
     bool extends = peer_is_in_handshake(p);
     uint64_t deadline = p->dial_at + (extends ? PEER_HANDSHAKE_NS : node_allowance(p->node, p->id));
@@ -857,10 +857,10 @@ static void close_if_overdue(struct peer *p)
     bool lacks_relay = p->relay && !node_is_reachable(p->node, p->relay);
     if (!p->out || p->out_ready || !(lacks_relay || node_due(p->node, deadline))) return;
     io_conn_close(p->out, false);
-    out_down(p);
+    peer_close_out(p);
 }
 
-static bool may_dial(struct peer *p)
+static bool peer_may_dial(struct peer *p)
 {
     /* HELLO must carry only durable information */
     return !p->out && node_due(p->node, p->dial_at) && rollback_records_durable(p->node) &&
@@ -906,15 +906,16 @@ static struct peer *pick_peer_if_isolated(struct node *n)
  * addresses with the node that it finds there. That takes a connection of its own, because a frozen
  * process accepts a connection and holds it for seconds. The connection ends after HELLO, because
  * its struct peer is not in the node's table. */
-static void discover_addresses(struct node *n)
+static void peers_discover_addresses(struct node *n)
 {
     if (!n->transport.discovery) n->transport.discovery = peer_alloc(n, 0);
     struct peer *d = n->transport.discovery;
-    close_if_overdue(d);
+    peer_close_if_overdue(d);
     const struct peer *expected = d->out ? NULL : pick_peer_if_isolated(n);
-    if (!expected || !may_dial(d) || !pick_seed_address(n, d->address, sizeof d->address)) return;
+    if (!expected || !peer_may_dial(d) || !pick_seed_address(n, d->address, sizeof d->address))
+        return;
     d->id = expected->id;
-    dial(d, d->address);
+    peer_dial(d, d->address);
 }
 
 /* ---- periodic work ---- */
@@ -1021,9 +1022,9 @@ static void send_states(struct node *n)
  * retransmission back-off long after the partition has healed. */
 static void peer_disconnect(struct peer *p)
 {
-    in_disconnect(p);
+    peer_close_in(p);
     io_conn_close(p->out, false);
-    out_down(p);
+    peer_close_out(p);
 }
 
 /* The peer sends nothing until it has finished a handshake like this node's, and it may have to
@@ -1077,7 +1078,7 @@ static bool dial_through_relay(struct node *n, struct peer *p)
     uint16_t relay = relay_choose(p);
     p->relay = p->tries_relay ? relay : 0;
     p->tries_relay = relay && !p->relay;
-    if (p->relay) dial(p, peer_direct_address(node_peer(n, relay)));
+    if (p->relay) peer_dial(p, peer_direct_address(node_peer(n, relay)));
     return p->relay;
 }
 
@@ -1085,7 +1086,7 @@ static void leave_relay_if_needless(struct peer *p)
 {
     if (!p->out_ready || !p->relay || p->tries_relay) return;
     io_conn_close(p->out, false);
-    out_down(p);
+    peer_close_out(p);
     p->dial_at = p->node->now;
 }
 
@@ -1097,7 +1098,7 @@ static void dial_peer(struct node *n, struct peer *p)
     bool has_recorded = is_address_free(n, p->address) && !node_replacement(n, p->id);
     c->is_dialled = !(has_recorded && c->is_dialled) && is_address_free(n, c->address);
     if (c->is_dialled || has_recorded)
-        dial(p, peer_address_to_dial(p, c->is_dialled ? c->address : p->address));
+        peer_dial(p, peer_address_to_dial(p, c->is_dialled ? c->address : p->address));
     if (c->is_dialled) c->address[0] = 0;
 }
 
@@ -1127,7 +1128,7 @@ void peers_tick(struct node *n)
     NODE_FOR_EACH (n, i) {
         struct peer *p = node_peer(n, i);
         if (!p) continue;
-        close_if_overdue(p);
+        peer_close_if_overdue(p);
         if (!list_empty(&p->forwarded)) peer_need_heartbeats(p);
         if (n->lifecycle.active && node_is_silent(n, i)) p->map_is_fetched = false;
         /* the peer connected just as the cluster version rose */
@@ -1136,11 +1137,11 @@ void peers_tick(struct node *n)
             (outdated || n->now > silence_deadline(p) || is_deaf(p) || is_replaced_leader(p)))
             peer_disconnect(p);
         leave_relay_if_needless(p);
-        if (may_dial(p)) dial_peer(n, p);
+        if (peer_may_dial(p)) dial_peer(n, p);
     }
     handshake_review_held(n);
     relay_tick(n);
-    discover_addresses(n);
+    peers_discover_addresses(n);
     heartbeats_tick(n, state);
     clock_sync_tick(n, state);
     if (!state) return;
@@ -1208,7 +1209,7 @@ static void peer_release(struct peer *p)
 
 static void peer_free(struct peer *p)
 {
-    in_disconnect(p);
+    peer_close_in(p);
     if (p->out) io_conn_close(p->out, false);
     request_peer_lost(p);
     p->removed = true;
@@ -1282,7 +1283,7 @@ void peer_update(struct node *n, uint16_t id)
     p->dial_at = 0;
     if (p->out) {
         io_conn_close(p->out, false);
-        out_down(p);
+        peer_close_out(p);
     }
 }
 
