@@ -163,7 +163,7 @@ struct group_schedule {
 };
 
 /* This replica's part of the status report (STATE message) that the node regularly sends to the
- * other nodes (cluster/transport.c). */
+ * other nodes (cluster/peers.c). */
 struct replica_report {
     struct wire_state sent; /* the state last sent to peers */
     bool due;               /* `sent` may be out of date */
