@@ -1,2 +1,5 @@
-test('base/test_base.c', executable('unit', 'test_base.c', dependencies: [base_dep, cmocka]), args: 'test_base.c',
-  kwargs: unit_test)
+unit_files = ['test_base.c', 'test_codec.c']
+unit = executable('unit', unit_files, dependencies: [base_dep, cmocka])
+foreach file : unit_files
+  test('base/' + file, unit, args: file, kwargs: unit_test)
+endforeach
