@@ -539,8 +539,10 @@ TEST(truncated_or_out_of_range_rows_are_rejected)
     buf_u8(&bytes, 0);
     assert_false(ring_row_decode(buf_bytes(&bytes), &back));
     buf_clear(&bytes);
-    row.group.slot_hi = 100; /* Below slot_lo. */
+    row.group.slot_lo = row.group.slot_hi = 100;
     ring_row_encode(&row, &bytes);
+    assert_true(ring_row_decode(buf_bytes(&bytes), &back));
+    assert_int_equal(bytes.data[6]--, 100); /* slot_hi is now below slot_lo */
     assert_false(ring_row_decode(buf_bytes(&bytes), &back));
     buf_deinit(&bytes);
 }

@@ -154,7 +154,7 @@ void ring_apply_row(struct node *n, const struct ring_row *row)
         if (at->id && row->node.epoch <= at->epoch) return;
         map_log_node(n, at, &row->node);
         struct peer *p = node_peer(n, row->node.id);
-        if (p && is_rewritten(at, row)) sickness_pardon(p);
+        if (p && at->id && is_rewritten(at, row)) sickness_pardon(p);
         uint64_t former_host = at->lane.host;
         *at = row->node;
         hosts_update(n, former_host);
