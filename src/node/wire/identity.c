@@ -1,5 +1,5 @@
 #include "node/wire/identity.h"
-#include "base/assert.h"
+#include "base/codec.h"
 #include "base/hash.h"
 #include "base/mem.h"
 
@@ -15,129 +15,70 @@
 #define COPY_BYTES    (2 * IO_BLOCK)
 #define IDENTITY_HEAD 24
 
-/* Flags of the body. */
-enum { FLAG_BOOTSTRAPPED = 1, FLAG_WITNESS = 2, FLAG_ROLLED_BACK = 4, FLAGS = 7 };
-
-static void history_encode(const struct identity *id, struct buf *out)
+static void history_codec(struct codec *c, struct identity *id)
 {
-    uint16_t known = 0;
-    for (int i = 0; i < IDENTITY_INCARNATIONS; i++) buf_u64(out, id->history.id[i]);
+    uint16_t count = 0;
+    for (int i = 0; i < IDENTITY_INCARNATIONS; i++) codec_u64(c, &id->history.id[i]);
     for (int i = 1; i <= NODE_POSITIONS; i++)
-        if (id->known[i].id) known++;
-    buf_u16(out, known);
-    for (uint16_t i = 1; i <= NODE_POSITIONS; i++) {
-        if (!id->known[i].id) continue;
-        buf_u16(out, id->known[i].node);
-        buf_u64(out, id->known[i].number);
-        buf_u64(out, id->known[i].id);
+        if (id->known[i].id) count++;
+    codec_u16(c, &count, UINT16_MAX);
+    for (int position = 1; count--; position++) {
+        while (c->out && !id->known[position].id) position++;
+        struct incarnation known = c->out ? id->known[position] : (struct incarnation){0};
+        codec_u16(c, &known.node, NODE_ID_MAX);
+        codec_u64(c, &known.number);
+        codec_u64(c, &known.id);
+        codec_require(c, known.node);
+        if (c->in && known.node) id->known[node_position(known.node)] = known;
     }
 }
 
-static bool history_decode(struct reader *r, struct identity *id)
+/* Each field is present only if it or a later one is needed. */
+static void tail_codec(struct codec *c, struct identity *id)
 {
-    for (int i = 0; i < IDENTITY_INCARNATIONS; i++) id->history.id[i] = reader_u64(r);
-    for (uint16_t known = reader_u16(r); known && !r->bad; known--) {
-        uint16_t node = reader_u16(r);
-        if (node == 0 || node > NODE_ID_MAX) return false;
-        id->known[node_position(node)].node = node;
-        id->known[node_position(node)].number = reader_u64(r);
-        id->known[node_position(node)].id = reader_u64(r);
-    }
-    return !r->bad;
-}
-
-static void rejections_encode(const struct identity *id, struct buf *out)
-{
-    for (int i = 0; i < IDENTITY_REJECTIONS && id->rejection[i].node; i++) {
-        buf_u16(out, id->rejection[i].node);
-        buf_u64(out, id->rejection[i].wal_synced);
-        buf_u64(out, id->rejection[i].run_id);
-    }
-}
-
-static void rejections_decode(struct reader *r, struct identity *id)
-{
-    for (int i = 0; i < IDENTITY_REJECTIONS && reader_remaining(r); i++) {
-        id->rejection[i].node = reader_u16(r);
-        id->rejection[i].wal_synced = reader_u64(r);
-        id->rejection[i].run_id = reader_u64(r);
-    }
-}
-
-static void body_encode(const struct identity *id, struct buf *out)
-{
-    buf_u64(out, id->sequence);
-    buf_u64(out, id->cluster);
-    buf_u16(out, id->node);
-    buf_u64(out, id->disk);
-    buf_u64(out, id->incarnation);
-    buf_u32(out, id->groups);
-    buf_u32(out, id->replicas);
-    buf_u8(out,
-           (uint8_t)((id->bootstrapped ? FLAG_BOOTSTRAPPED : 0) | (id->witness ? FLAG_WITNESS : 0) |
-                     (id->rolled_back ? FLAG_ROLLED_BACK : 0)));
-    buf_u16(out, id->node_count);
-    for (int i = 1; i <= id->node_count; i++) {
-        buf_blob(out, bytes_str(id->address[i]));
-        buf_u64(out, id->disks[i]);
-    }
-    history_encode(id, out);
-    buf_blob(out, bytes_str(id->join));
-    if (id->colocation.text[0]) buf_blob(out, bytes_str(id->colocation.text));
     bool has_unset = id->clock_was_unset || id->rejection[0].node;
     bool has_clock = id->data_ahead_ms || has_unset;
     bool has_more = id->restored || has_clock;
-    if (id->client_id_blocks || has_more) buf_varint(out, id->client_id_blocks);
-    if (has_more) buf_u64(out, id->restored);
-    if (has_clock) buf_varint(out, (uint64_t)id->data_ahead_ms);
-    if (has_unset) buf_u8(out, id->clock_was_unset);
-    rejections_encode(id, out);
-}
-
-static bool text_decode(struct reader *r, char *text, size_t size)
-{
-    struct bytes a = reader_blob(r);
-    if (a.size >= size) return false;
-    if (a.size) memcpy(text, a.data, a.size);
-    return !r->bad;
-}
-
-static bool body_decode(struct bytes body, uint32_t version, struct identity *id)
-{
-    struct reader r = reader_of(body);
-    *id = (struct identity){0};
-    id->sequence = reader_u64(&r);
-    id->cluster = reader_u64(&r);
-    id->node = reader_u16(&r);
-    id->disk = reader_u64(&r);
-    id->incarnation = reader_u64(&r);
-    id->groups = reader_u32(&r);
-    id->replicas = reader_u32(&r);
-    uint8_t flags = reader_u8(&r);
-    id->bootstrapped = flags & FLAG_BOOTSTRAPPED;
-    id->witness = flags & FLAG_WITNESS;
-    id->rolled_back = flags & FLAG_ROLLED_BACK;
-    id->node_count = reader_u16(&r);
-    if (r.bad || id->node_count > NODE_INITIAL_NODES_MAX || id->node > NODE_ID_MAX) return false;
-    bool initial_member = id->node_count > 0;
-    if (flags > FLAGS || (initial_member && id->witness)) return false;
-    if (initial_member && (id->node == 0 || id->node > id->node_count)) return false;
-    if (initial_member && (id->groups == 0 || id->groups > NODE_GROUPS_MAX || id->replicas == 0))
-        return false;
-    if (!initial_member && (id->node == 0) != (id->cluster == 0)) return false;
-    for (int i = 1; i <= id->node_count; i++) {
-        if (!text_decode(&r, id->address[i], sizeof id->address[i])) return false;
-        id->disks[i] = reader_u64(&r);
+    if (codec_more(c, id->client_id_blocks || has_more))
+        codec_varint(c, &id->client_id_blocks, UINT64_MAX);
+    if (codec_more(c, has_more)) codec_u64(c, &id->restored);
+    if (codec_more(c, has_clock)) codec_time(c, &id->data_ahead_ms, INT64_MAX / 2);
+    if (codec_more(c, has_unset)) codec_u8(c, &id->clock_was_unset, UINT8_MAX);
+    for (int i = 0; i < IDENTITY_REJECTIONS && codec_more(c, id->rejection[i].node); i++) {
+        codec_u16(c, &id->rejection[i].node, UINT16_MAX);
+        codec_u64(c, &id->rejection[i].wal_synced);
+        codec_u64(c, &id->rejection[i].run_id);
     }
-    if (version == 1) return !r.bad;
-    if (!history_decode(&r, id) || !text_decode(&r, id->join, sizeof id->join)) return false;
-    if (version > 2 && !colocation_decode(reader_blob(&r), &id->colocation)) return false;
-    if (reader_remaining(&r)) id->client_id_blocks = reader_varint(&r);
-    if (reader_remaining(&r)) id->restored = reader_u64(&r);
-    if (reader_remaining(&r)) id->data_ahead_ms = (int64_t)reader_bounded(&r, INT64_MAX / 2);
-    if (reader_remaining(&r)) id->clock_was_unset = reader_u8(&r);
-    rejections_decode(&r, id);
-    return !r.bad;
+}
+
+static void body_codec(struct codec *c, struct identity *id, uint32_t version)
+{
+    codec_u64(c, &id->sequence);
+    codec_u64(c, &id->cluster);
+    codec_u16(c, &id->node, NODE_ID_MAX);
+    codec_u64(c, &id->disk);
+    codec_u64(c, &id->incarnation);
+    codec_u32(c, &id->groups);
+    codec_u32(c, &id->replicas);
+    codec_flags(c, CODEC_U8, 0b111, &id->bootstrapped, &id->witness, &id->rolled_back);
+    codec_u16(c, &id->node_count, NODE_INITIAL_NODES_MAX);
+    if (id->node_count) { /* an initial member */
+        codec_require(c, id->node && id->node <= id->node_count && !id->witness);
+        codec_require(c, id->groups && id->groups <= NODE_GROUPS_MAX && id->replicas);
+    } else {
+        codec_require(c, (id->node == 0) == (id->cluster == 0));
+    }
+    for (int i = 1; i <= id->node_count; i++) {
+        codec_chars(c, id->address[i], sizeof id->address[i]);
+        codec_u64(c, &id->disks[i]);
+    }
+    if (version == 1) return;
+    history_codec(c, id);
+    codec_chars(c, id->join, sizeof id->join);
+    if (version > 2 && c->out) buf_blob(c->out, bytes_str(id->colocation.text));
+    if (version > 2 && c->in)
+        codec_require(c, colocation_decode(reader_blob(c->in), &id->colocation));
+    tail_codec(c, id);
 }
 
 static bool copy_decode(const uint8_t *block, struct identity *id)
@@ -150,7 +91,7 @@ static bool copy_decode(const uint8_t *block, struct identity *id)
         size > COPY_BYTES - IDENTITY_HEAD)
         return false;
     struct bytes body = reader_take(&r, size);
-    return hash64(body, IDENTITY_MAGIC) == checksum && body_decode(body, version, id);
+    return hash64(body, IDENTITY_MAGIC) == checksum && CODEC_DECODE(body_codec, id, body, version);
 }
 
 enum identity_result identity_load(struct io *io, struct identity *id)
@@ -188,10 +129,11 @@ int identity_save(struct io *io, struct identity *id)
     if (error) return error;
 
     id->sequence++;
-    body_encode(id, &body);
+    uint32_t version = id->colocation.text[0] ? IDENTITY_VERSION : 2;
+    CODEC_WRITE(body_codec, id, &body, version);
     ASSERT(body.size <= COPY_BYTES - IDENTITY_HEAD);
     buf_u64(&block, IDENTITY_MAGIC);
-    buf_u32(&block, id->colocation.text[0] ? IDENTITY_VERSION : 2);
+    buf_u32(&block, version);
     buf_u32(&block, (uint32_t)body.size);
     buf_u64(&block, hash64(buf_bytes(&body), IDENTITY_MAGIC));
     buf_append_bytes(&block, buf_bytes(&body));
