@@ -1,7 +1,7 @@
 #include "node/wire/wire.h"
 #include "node/wire/chunking.h"
 #include "base/array.h"
-#include "base/assert.h"
+#include "base/codec.h"
 #include "base/hash.h"
 #include "ring/slot.h"
 #include "paxos/msg.h"
@@ -177,53 +177,41 @@ uint64_t wire_frame_order(struct bytes frame)
     }
 }
 
+static void hello_codec(struct codec *c, struct wire_hello *h)
+{
+    if (c->in) h->colocation = h->options = BYTES("");
+    codec_u64(c, &h->cluster);
+    codec_u16(c, &h->node, UINT16_MAX);
+    codec_u64(c, &h->disk);
+    codec_u64(c, &h->incarnation);
+    for (int i = 0; i < IDENTITY_INCARNATIONS; i++) codec_u64(c, &h->history.id[i]);
+    codec_u64(c, &h->wal_end);
+    codec_u64(c, &h->receiver_disk);
+    codec_blob(c, &h->peer, SIZE_MAX);
+    codec_blob(c, &h->client, SIZE_MAX);
+    codec_blob(c, &h->http, SIZE_MAX);
+    codec_blob(c, &h->zone, SIZE_MAX);
+    /* A sender below CLUSTER_VERSION_MIN may stop here. It must still be told why it is rejected.
+     */
+    if (codec_more(c, true)) codec_u8(c, &h->cluster_version, UINT8_MAX);
+    if (codec_more(c, true)) codec_varint(c, &h->groups, NODE_GROUPS_MAX);
+    if (codec_more(c, true)) codec_blob(c, &h->colocation, SIZE_MAX);
+    for (int i = 0; i < 2 && codec_more(c, true); i++)
+        codec_u16(c, &h->sentinel_port[i], UINT16_MAX);
+    if (codec_more(c, true)) codec_u8(c, &h->protocol, UINT8_MAX);
+    if (codec_more(c, h->options.size)) codec_blob(c, &h->options, SIZE_MAX);
+}
+
 void wire_put_hello(struct buf *out, const struct wire_hello *h)
 {
     size_t begun = wire_begin(out, WIRE_HELLO);
-    buf_u64(out, h->cluster);
-    buf_u16(out, h->node);
-    buf_u64(out, h->disk);
-    buf_u64(out, h->incarnation);
-    for (int i = 0; i < IDENTITY_INCARNATIONS; i++) buf_u64(out, h->history.id[i]);
-    buf_u64(out, h->wal_end);
-    buf_u64(out, h->receiver_disk);
-    buf_blob(out, h->peer);
-    buf_blob(out, h->client);
-    buf_blob(out, h->http);
-    buf_blob(out, h->zone);
-    buf_u8(out, h->cluster_version);
-    buf_varint(out, h->groups);
-    buf_blob(out, h->colocation);
-    buf_u16(out, h->sentinel_port[0]);
-    buf_u16(out, h->sentinel_port[1]);
-    buf_u8(out, h->protocol);
-    if (h->options.size) buf_blob(out, h->options);
+    CODEC_WRITE(hello_codec, h, out);
     wire_end(out, begun);
 }
 
 bool wire_get_hello(struct bytes payload, struct wire_hello *h)
 {
-    struct reader r = reader_of(payload);
-    h->cluster = reader_u64(&r);
-    h->node = reader_u16(&r);
-    h->disk = reader_u64(&r);
-    h->incarnation = reader_u64(&r);
-    for (int i = 0; i < IDENTITY_INCARNATIONS; i++) h->history.id[i] = reader_u64(&r);
-    h->wal_end = reader_u64(&r);
-    h->receiver_disk = reader_u64(&r);
-    h->peer = reader_blob(&r);
-    h->client = reader_blob(&r);
-    h->http = reader_blob(&r);
-    h->zone = reader_blob(&r);
-    /* A sender below CLUSTER_VERSION_MIN may stop here. It must still be told why it is rejected.
-     */
-    h->cluster_version = reader_remaining(&r) ? reader_u8(&r) : 0;
-    h->groups = reader_remaining(&r) ? (uint32_t)reader_bounded(&r, NODE_GROUPS_MAX) : 0;
-    h->colocation = reader_remaining(&r) ? reader_blob(&r) : BYTES("");
-    for (int i = 0; i < 2; i++) h->sentinel_port[i] = reader_remaining(&r) ? reader_u16(&r) : 0;
-    h->protocol = reader_remaining(&r) ? reader_u8(&r) : 0;
-    h->options = reader_remaining(&r) ? reader_blob(&r) : BYTES("");
-    return !r.bad;
+    return CODEC_DECODE(hello_codec, h, payload);
 }
 
 void wire_put_heartbeat(struct buf *out, const struct wire_heartbeat *h)
@@ -270,236 +258,153 @@ bool wire_get_heartbeat_reply(struct bytes payload, struct lease_reply *a)
     return !r.bad;
 }
 
-#define REPORT_HAS_ENCRYPTION 8u    /* a flag: two more fields follow */
-#define REPORT_HAS_ATTEMPT    1024u /* a flag: one more field follows */
-#define REPORT_HAS_DIGESTS    8192u /* a flag: one more field follows */
-#define REPORT_HAS_UNREACHED  256u  /* a flag: the list of put_nodes follows */
-#define REPORT_MAY_NOT_RETURN 64u
-#define REPORT_HAS_LAST_COPY  128u
-#define REPORT_HAS_HEALTH     32u /* a flag: the fields of put_health follow */
-
-static void put_probation(struct buf *out, const struct probation *p)
+static void probation_codec(struct codec *c, struct probation *p)
 {
-    buf_varint(out, p->cause);
+    codec_varint(c, &p->cause, SICKNESSES - 1);
     if (!p->cause) return;
-    buf_varint(out, p->sick);
-    buf_varint(out, p->left_s);
+    codec_varint(c, &p->sick, 1);
+    codec_varint(c, &p->left_s, UINT32_MAX);
 }
 
-static struct probation get_probation(struct reader *in)
+static void health_codec(struct codec *c, struct wire_report *r)
 {
-    struct probation p = {.cause = (uint8_t)reader_bounded(in, SICKNESSES - 1)};
-    if (in->bad || !p.cause) return (struct probation){0};
-    p.sick = reader_bounded(in, 1);
-    p.left_s = (uint32_t)reader_bounded(in, UINT32_MAX);
-    return p;
-}
-
-static bool has_health(const struct wire_report *r)
-{
-    return r->load_lag_us || r->starved_us || r->pause_ms || r->probation.cause || r->verdict.cause;
-}
-
-static void put_health(struct buf *out, const struct wire_report *r)
-{
-    buf_varint(out, r->load_lag_us);
-    buf_varint(out, r->starved_us);
-    buf_varint(out, r->pause_ms);
-    put_probation(out, &r->probation);
-    put_probation(out, &r->verdict);
-}
-
-static void get_health(struct reader *in, struct wire_report *r)
-{
-    r->load_lag_us = reader_varint(in);
-    r->starved_us = reader_varint(in);
-    r->pause_ms = reader_bounded(in, UINT16_MAX);
-    r->probation = get_probation(in);
-    r->verdict = get_probation(in);
+    codec_varint(c, &r->load_lag_us, UINT64_MAX);
+    codec_varint(c, &r->starved_us, UINT64_MAX);
+    codec_gauge(c, &r->pause_ms, UINT16_MAX);
+    probation_codec(c, &r->probation);
+    probation_codec(c, &r->verdict);
 }
 
 /* One byte for each position, and then a zero. */
-static void put_nodes(struct buf *out, const struct node_set *nodes)
+static void nodes_codec(struct codec *c, struct node_set *nodes)
 {
-    NODE_SET_FOR_EACH (position, nodes) buf_u8(out, (uint8_t)position);
-    buf_u8(out, 0);
+    if (c->in) {
+        for (uint8_t position; (position = reader_u8(c->in));) node_set_add(nodes, position);
+        return;
+    }
+    NODE_SET_FOR_EACH (position, nodes) buf_u8(c->out, (uint8_t)position);
+    buf_u8(c->out, 0);
 }
 
-static void get_nodes(struct reader *in, struct node_set *nodes)
+static void report_codec(struct codec *c, struct wire_report *r)
 {
-    for (uint8_t position; (position = reader_u8(in));) node_set_add(nodes, position);
+    uint64_t *size[] = {&r->leads,           &r->keys,         &r->disk_bytes, &r->wal_bytes,
+                        &r->disk_free_bytes, &r->memory_bytes, &r->ops_per_s,  &r->uptime_s};
+    for (size_t i = 0; i < COUNT_OF(size); i++) codec_varint(c, size[i], UINT64_MAX);
+    codec_varint(c, &r->uring, UINT64_MAX);
+    codec_varint(c, &r->epoch, UINT64_MAX);
+    codec_varint(c, &r->echo, UINT64_MAX);
+    codec_varint(c, &r->write_us, UINT64_MAX);
+    codec_varint(c, &r->slow_wal, UINT64_MAX);
+    codec_varint(c, &r->complete, UINT64_MAX);
+    codec_varint(c, &r->partitioned, UINT64_MAX);
+    codec_varint(c, &r->reach, UINT64_MAX);
+    codec_varint(c, &r->workers, UINT64_MAX);
+    codec_varint(c, &r->tasks, UINT64_MAX);
+    codec_varint(c, &r->pins, UINT64_MAX);
+    codec_varint(c, &r->log_window_ms, UINT64_MAX);
+    codec_varint(c, &r->wal_space, WAL_SPACE_NONE);
+    bool has_key = r->master_key_id, has_unreached = !node_set_is_empty(r->unreached);
+    bool has_attempt = r->settled_attempt, has_digests = r->access_digests;
+    bool has_health =
+        r->load_lag_us || r->starved_us || r->pause_ms || r->probation.cause || r->verdict.cause;
+    codec_flags(c, CODEC_VARINT, UINT64_MAX, &r->disk_full, &r->stopping, &r->catching_up, &has_key,
+                &r->stalled, &has_health, &r->may_not_return, &r->has_last_copy, &has_unreached,
+                nullptr, &has_attempt, nullptr, nullptr, &has_digests);
+    if (has_attempt) codec_varint(c, &r->settled_attempt, UINT64_MAX);
+    if (has_digests) codec_u64(c, &r->access_digests);
+    if (has_health) health_codec(c, r);
+    if (has_unreached) nodes_codec(c, &r->unreached);
+    if (has_key) codec_u64(c, &r->master_key_id);
+    if (r->master_key_id) codec_gauge(c, &r->encrypted_ppm, 1000000);
 }
 
 void wire_put_report(struct buf *out, const struct wire_report *r)
 {
-    /* cluster version 0 reads either bit as a full disk */
-    uint64_t unfit = r->disk_full + 2u * r->stopping + 4u * r->catching_up + 16u * r->stalled;
-    if (r->may_not_return) unfit += REPORT_MAY_NOT_RETURN;
-    if (r->has_last_copy) unfit += REPORT_HAS_LAST_COPY;
-    if (r->settled_attempt) unfit += REPORT_HAS_ATTEMPT;
-    if (r->master_key_id) unfit += REPORT_HAS_ENCRYPTION;
-    if (r->access_digests) unfit += REPORT_HAS_DIGESTS;
-    if (!node_set_is_empty(r->unreached)) unfit += REPORT_HAS_UNREACHED;
-    if (has_health(r)) unfit += REPORT_HAS_HEALTH;
-    const uint64_t v[] = {
-        r->leads,        r->keys,      r->disk_bytes, r->wal_bytes, r->disk_free_bytes,
-        r->memory_bytes, r->ops_per_s, r->uptime_s,   r->uring,     r->epoch,
-        r->echo,         r->write_us,  r->slow_wal,   r->complete,  r->partitioned,
-        r->reach,        r->workers,   r->tasks,      r->pins,      r->log_window_ms,
-        r->wal_space,    unfit};
-    for (size_t i = 0; i < COUNT_OF(v); i++) buf_varint(out, v[i]);
-    if (r->settled_attempt) buf_varint(out, r->settled_attempt);
-    if (r->access_digests) buf_u64(out, r->access_digests);
-    if (has_health(r)) put_health(out, r);
-    if (unfit & REPORT_HAS_UNREACHED) put_nodes(out, &r->unreached);
-    if (!r->master_key_id) return;
-    buf_u64(out, r->master_key_id);
-    buf_varint(out, r->encrypted_ppm);
+    CODEC_WRITE(report_codec, r, out);
 }
 
 void wire_get_report(struct reader *in, struct wire_report *r)
 {
-    *r = (struct wire_report){0};
-    uint64_t *v[] = {&r->leads,           &r->keys,         &r->disk_bytes, &r->wal_bytes,
-                     &r->disk_free_bytes, &r->memory_bytes, &r->ops_per_s,  &r->uptime_s};
-    for (size_t i = 0; i < COUNT_OF(v); i++) *v[i] = reader_varint(in);
-    r->uring = reader_varint(in) != 0;
-    r->epoch = reader_varint(in);
-    r->echo = reader_varint(in);
-    r->write_us = reader_varint(in);
-    r->slow_wal = reader_varint(in) != 0;
-    r->complete = reader_varint(in) != 0;
-    r->partitioned = reader_varint(in) != 0;
-    r->reach = reader_varint(in);
-    r->workers = reader_varint(in);
-    r->tasks = reader_varint(in);
-    r->pins = reader_varint(in);
-    r->log_window_ms = reader_varint(in);
-    r->wal_space = (uint8_t)reader_bounded(in, WAL_SPACE_NONE);
-    uint64_t unfit = reader_varint(in);
-    r->disk_full = unfit & 1;
-    r->stopping = unfit & 2;
-    r->catching_up = unfit & 4;
-    r->stalled = unfit & 16;
-    r->has_last_copy = unfit & REPORT_HAS_LAST_COPY;
-    r->may_not_return = unfit & REPORT_MAY_NOT_RETURN;
-    r->settled_attempt = unfit & REPORT_HAS_ATTEMPT ? reader_varint(in) : 0;
-    r->access_digests = unfit & REPORT_HAS_DIGESTS ? reader_u64(in) : 0;
-    if (unfit & REPORT_HAS_HEALTH) get_health(in, r);
-    if (unfit & REPORT_HAS_UNREACHED) get_nodes(in, &r->unreached);
-    r->master_key_id = unfit & REPORT_HAS_ENCRYPTION ? reader_u64(in) : 0;
-    r->encrypted_ppm = r->master_key_id ? reader_bounded(in, 1000000) : 0;
+    CODEC_READ(report_codec, r, in);
 }
 
-static void put_transfer(struct buf *out, const struct wire_transfer *t)
+static void transfer_codec(struct codec *c, struct wire_transfer *t)
 {
-    const uint64_t v[] = {t->from, t->percent, t->position, t->bytes, t->ms};
-    for (size_t i = 0; i < COUNT_OF(v); i++) buf_varint(out, v[i]);
+    codec_varint(c, &t->from, UINT16_MAX);
+    codec_gauge(c, &t->percent, 100);
+    codec_gauge(c, &t->position, INT64_MAX);
+    codec_gauge(c, &t->bytes, INT64_MAX);
+    codec_gauge(c, &t->ms, INT64_MAX);
 }
 
-static void get_transfer(struct reader *r, struct wire_transfer *t)
+static void state_codec(struct codec *c, struct wire_state *s)
 {
-    t->from = (uint16_t)reader_bounded(r, UINT16_MAX);
-    t->percent = (uint8_t)reader_bounded(r, 100);
-    t->position = reader_bounded(r, INT64_MAX);
-    t->bytes = reader_bounded(r, INT64_MAX);
-    t->ms = reader_bounded(r, INT64_MAX);
+    codec_varint(c, &s->group, UINT64_MAX);
+    codec_varint(c, &s->replica, UINT64_MAX);
+    codec_varint(c, &s->checksum_origin, UINT64_MAX);
+    codec_u64(c, &s->checksum);
+    codec_u64(c, &s->checkpoint_checksum);
+    codec_varint(c, &s->chosen, UINT64_MAX);
+    codec_varint(c, &s->applied, UINT64_MAX);
+    codec_varint(c, &s->flushed, UINT64_MAX);
+    codec_varint(c, &s->log_first, UINT64_MAX);
+    codec_varint(c, &s->keys, UINT64_MAX);
+    codec_varint(c, &s->load, UINT64_MAX);
+    bool claims = s->claim.slot_hi, weighs = s->live_bytes || s->disk_bytes || s->lasting_load;
+    bool receives = s->transfer.from, has_ballot = s->ballot;
+    codec_flags(c, CODEC_U8, UINT8_MAX, &s->leads, &s->has_lease, &s->suspect, &claims, &weighs,
+                &receives, &has_ballot, &s->lacks_only_lost);
+    if (has_ballot) codec_varint(c, &s->ballot, UINT64_MAX);
+    if (weighs) {
+        codec_varint(c, &s->live_bytes, UINT64_MAX);
+        codec_varint(c, &s->disk_bytes, UINT64_MAX);
+        codec_varint(c, &s->lasting_load, UINT64_MAX);
+    }
+    if (receives) transfer_codec(c, &s->transfer);
+    if (!claims) return;
+    codec_varint(c, &s->claim.row_epoch, UINT64_MAX);
+    codec_u16(c, &s->claim.slot_lo, SLOT_COUNT);
+    codec_u16(c, &s->claim.slot_hi, SLOT_COUNT);
+    codec_require(c, s->claim.slot_lo < s->claim.slot_hi);
 }
 
 void wire_put_state(struct buf *out, const struct wire_state *s)
 {
-    buf_varint(out, s->group);
-    buf_varint(out, s->replica);
-    buf_varint(out, s->checksum_origin);
-    buf_u64(out, s->checksum);
-    buf_u64(out, s->checkpoint_checksum);
-    buf_varint(out, s->chosen);
-    buf_varint(out, s->applied);
-    buf_varint(out, s->flushed);
-    buf_varint(out, s->log_first);
-    buf_varint(out, s->keys);
-    buf_varint(out, s->load);
-    bool claims = s->claim.slot_hi, weighs = s->live_bytes || s->disk_bytes || s->lasting_load;
-    bool receives = s->transfer.from;
-    buf_u8(out,
-           (uint8_t)(s->leads | s->has_lease << 1 | s->suspect << 2 | claims << 3 | weighs << 4 |
-                     receives << 5 | (s->ballot != 0) << 6 | s->lacks_only_lost << 7));
-    if (s->ballot) buf_varint(out, s->ballot);
-    if (weighs) {
-        buf_varint(out, s->live_bytes);
-        buf_varint(out, s->disk_bytes);
-        buf_varint(out, s->lasting_load);
-    }
-    if (receives) put_transfer(out, &s->transfer);
-    if (!claims) return;
-    buf_varint(out, s->claim.row_epoch);
-    buf_u16(out, s->claim.slot_lo);
-    buf_u16(out, s->claim.slot_hi);
+    CODEC_WRITE(state_codec, s, out);
 }
 
 bool wire_get_state(struct reader *r, struct wire_state *s)
 {
-    s->group = (uint32_t)reader_varint(r);
-    s->replica = (uint16_t)reader_varint(r);
-    s->checksum_origin = reader_varint(r);
-    s->checksum = reader_u64(r);
-    s->checkpoint_checksum = reader_u64(r);
-    s->chosen = reader_varint(r);
-    s->applied = reader_varint(r);
-    s->flushed = reader_varint(r);
-    s->log_first = reader_varint(r);
-    s->keys = reader_varint(r);
-    s->load = reader_varint(r);
-    uint8_t flags = reader_u8(r);
-    s->leads = (flags & 1) != 0;
-    s->has_lease = (flags & 2) != 0;
-    s->suspect = (flags & 4) != 0;
-    s->lacks_only_lost = (flags & 128) != 0;
-    s->ballot = flags & 64 ? reader_varint(r) : 0;
-    s->live_bytes = flags & 16 ? reader_varint(r) : 0;
-    s->disk_bytes = flags & 16 ? reader_varint(r) : 0;
-    s->lasting_load = flags & 16 ? reader_varint(r) : 0;
-    s->claim = (struct slot_claim){0};
-    s->transfer = (struct wire_transfer){0};
-    if (flags & 32) get_transfer(r, &s->transfer);
-    if (!(flags & 8)) return !r->bad;
-    s->claim.row_epoch = reader_varint(r);
-    s->claim.slot_lo = reader_u16(r);
-    s->claim.slot_hi = reader_u16(r);
-    return !r->bad && s->claim.slot_lo < s->claim.slot_hi && s->claim.slot_hi <= SLOT_COUNT;
+    CODEC_READ(state_codec, s, r);
+    return !r->bad;
+}
+
+static void join_codec(struct codec *c, struct wire_join *j)
+{
+    codec_u64(c, &j->disk);
+    codec_u32(c, &j->capacity);
+    codec_blob(c, &j->peer, SIZE_MAX);
+    codec_blob(c, &j->client, SIZE_MAX);
+    codec_blob(c, &j->http, SIZE_MAX);
+    codec_blob(c, &j->zone, SIZE_MAX);
+    codec_u8(c, &j->witness, UINT8_MAX);
+    if (codec_more(c, true)) codec_u8(c, &j->cluster_version, UINT8_MAX);
+    if (codec_more(c, j->node || j->lane.host)) codec_u16(c, &j->node, UINT16_MAX);
+    if (!codec_more(c, j->lane.host)) return;
+    c->in ? ring_lane_decode(c->in, &j->lane) : ring_lane_encode(&j->lane, c->out);
 }
 
 void wire_put_join(struct buf *out, const struct wire_join *j)
 {
     size_t begun = wire_begin(out, WIRE_JOIN);
-    buf_u64(out, j->disk);
-    buf_u32(out, j->capacity);
-    buf_blob(out, j->peer);
-    buf_blob(out, j->client);
-    buf_blob(out, j->http);
-    buf_blob(out, j->zone);
-    buf_u8(out, j->witness);
-    buf_u8(out, j->cluster_version);
-    if (j->node || j->lane.host) buf_u16(out, j->node);
-    if (j->lane.host) ring_lane_encode(&j->lane, out);
+    CODEC_WRITE(join_codec, j, out);
     wire_end(out, begun);
 }
 
 bool wire_get_join(struct bytes payload, struct wire_join *j)
 {
-    struct reader r = reader_of(payload);
-    j->disk = reader_u64(&r);
-    j->capacity = reader_u32(&r);
-    j->peer = reader_blob(&r);
-    j->client = reader_blob(&r);
-    j->http = reader_blob(&r);
-    j->zone = reader_blob(&r);
-    j->witness = reader_u8(&r) != 0;
-    j->cluster_version = reader_remaining(&r) ? reader_u8(&r) : 0;
-    j->node = reader_remaining(&r) ? reader_u16(&r) : 0;
-    j->lane = (struct ring_lane){0};
-    if (reader_remaining(&r)) ring_lane_decode(&r, &j->lane);
-    return !r.bad;
+    return CODEC_DECODE(join_codec, j, payload);
 }
 
 void wire_put_probe(struct buf *out, bool from_first_seed, uint64_t run)
