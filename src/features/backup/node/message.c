@@ -1,233 +1,150 @@
 #include "features/backup/node/message.h"
+#include "base/codec.h"
 
-/* ---- encoding ---- */
-
-static void put_cursor(struct buf *out, const struct log_cursor *c)
+/* Returns element `i` of an array that ends the message, or nullptr after the last one. The reader
+ * appends a zeroed element. */
+static void *element(struct codec *c, struct buf *array, size_t i, size_t size, size_t count_max)
 {
-    buf_varint(out, c->slot_lo);
-    buf_varint(out, c->slot_hi);
-    buf_varint(out, c->group);
-    buf_varint(out, c->entry.position);
-    buf_varint(out, c->entry.origin);
-    buf_varint(out, c->ts);
+    if (!codec_more(c, i < array->size / size)) return nullptr;
+    codec_require(c, i < count_max);
+    if (c->in) memset(buf_reserve(array, size), 0, size), array->size += size;
+    return array->data + i * size;
+}
+
+static void error_codec(struct codec *c, char text[BACKUP_ERROR_BYTES])
+{
+    size_t size = codec_chars(c, text, BACKUP_ERROR_BYTES);
+    for (size_t i = 0; c->in && i < size; i++)
+        if ((uint8_t)text[i] < ' ') text[i] = ' '; /* INFO needs a single line */
+}
+
+static void cursor_codec(struct codec *c, struct log_cursor *cursor)
+{
+    codec_varint(c, &cursor->slot_lo, SLOT_COUNT);
+    codec_varint(c, &cursor->slot_hi, SLOT_COUNT);
+    codec_varint(c, &cursor->group, RING_GROUP_ID_MAX);
+    codec_varint(c, &cursor->entry.position, INT64_MAX);
+    codec_varint(c, &cursor->entry.origin, UINT64_MAX);
+    codec_varint(c, &cursor->ts, INT64_MAX);
+    codec_require(c, cursor->slot_lo <= cursor->slot_hi);
+}
+
+static void offer_codec(struct codec *c, struct log_offer *offer)
+{
+    cursor_codec(c, &offer->end);
+    codec_varint(c, &offer->first, UINT64_MAX);
+    codec_varint(c, &offer->leads, 1);
+    codec_varint(c, &offer->has_rows, 1);
 }
 
 void log_offer_encode(const struct log_offer *offer, struct buf *out)
 {
-    put_cursor(out, &offer->end);
-    buf_varint(out, offer->first);
-    buf_varint(out, offer->leads);
-    buf_varint(out, offer->has_rows);
-}
-
-static void put_status(struct buf *out, const struct backup_status *s)
-{
-    buf_varint(out, s->state);
-    buf_u64(out, s->cluster);
-    buf_varint(out, (uint64_t)s->point_ms);
-    buf_varint(out, (uint64_t)s->last_full_ms);
-    buf_varint(out, s->fulls);
-    buf_varint(out, s->gaps);
-    buf_varint(out, s->full_in_progress);
-    buf_varint(out, s->full_percent);
-    buf_varint(out, s->full_bytes);
-    buf_varint(out, s->uploaded_bytes);
-    buf_varint(out, s->errors);
-    buf_blob(out, bytes_str(s->error));
-}
-
-static void put_poll(struct buf *out, const struct backup_poll *p)
-{
-    buf_varint(out, p->ballot);
-    buf_varint(out, p->index);
-    put_status(out, &p->status);
-    buf_u64(out, p->key);
-    buf_varint(out, p->status.fenced);
-    buf_varint(out, p->status.damaged);
-    buf_varint(out, p->status.check_is_behind);
-    buf_varint(out, p->status.damages);
-    buf_varint(out, (uint64_t)p->status.checked_ms);
-    buf_varint(out, (uint64_t)p->status.oldest_ms);
-    for (size_t i = 0; i < ARRAY_COUNT(p->cursors, struct log_cursor); i++)
-        put_cursor(out, &ARRAY_AT(p->cursors, struct log_cursor)[i]);
-}
-
-static void put_report(struct buf *out, const struct backup_report *r)
-{
-    buf_varint(out, r->log_order);
-    buf_varint(out, r->base_order);
-    buf_varint(out, (uint64_t)r->requested_ms);
-    buf_varint(out, r->can_upload);
-    buf_blob(out, bytes_str(r->error));
-    for (size_t i = 0; i < ARRAY_COUNT(r->offers, struct log_offer); i++)
-        log_offer_encode(&ARRAY_AT(r->offers, struct log_offer)[i], out);
-}
-
-static void put_log_order(struct buf *out, const struct backup_order *o)
-{
-    buf_varint(out, o->ticket);
-    for (size_t i = 0; i < ARRAY_COUNT(o->tasks, struct log_task); i++) {
-        put_cursor(out, &ARRAY_AT(o->tasks, struct log_task)[i].from);
-        put_cursor(out, &ARRAY_AT(o->tasks, struct log_task)[i].right);
-    }
-}
-
-static void put_base_order(struct buf *out, const struct backup_order *o)
-{
-    buf_varint(out, o->ticket);
-    buf_varint(out, o->full);
-    put_cursor(out, &o->base);
-}
-
-static void put_result(struct buf *out, const struct backup_result *r)
-{
-    buf_varint(out, r->ended);
-    buf_varint(out, r->has_more);
-    buf_blob(out, bytes_str(r->error));
-    data_object_encode(&r->object, out);
-}
-
-void backup_message_encode(const struct backup_message *m, struct buf *out)
-{
-    buf_u8(out, m->type);
-    buf_u64(out, m->owner);
-    buf_varint(out, m->number);
-    switch ((enum backup_message_type)m->type) {
-    case BACKUP_POLL: put_poll(out, &m->poll); break;
-    case BACKUP_REPORT: put_report(out, &m->report); break;
-    case BACKUP_SHIP_LOG: put_log_order(out, &m->order); break;
-    case BACKUP_SHIP_BASE: put_base_order(out, &m->order); break;
-    case BACKUP_RESULT: put_result(out, &m->result); break;
-    }
-}
-
-/* ---- decoding ---- */
-
-/* Returns true if another element follows. No array has more than `count_max` elements. */
-static bool has_next(struct reader *r, size_t count, size_t count_max)
-{
-    r->bad |= reader_remaining(r) && count >= count_max;
-    return reader_remaining(r) && !r->bad;
-}
-
-static void get_error(struct reader *r, char text[BACKUP_ERROR_BYTES])
-{
-    struct bytes in = reader_blob(r);
-    r->bad |= in.size >= BACKUP_ERROR_BYTES;
-    for (size_t i = 0; i < in.size && !r->bad; i++) /* INFO needs a single line */
-        text[i] = in.data[i] < ' ' ? ' ' : (char)in.data[i];
-}
-
-static struct log_cursor get_cursor(struct reader *r)
-{
-    struct log_cursor c;
-    c.slot_lo = (uint16_t)reader_bounded(r, SLOT_COUNT);
-    c.slot_hi = (uint16_t)reader_bounded(r, SLOT_COUNT);
-    c.group = (uint32_t)reader_bounded(r, RING_GROUP_ID_MAX);
-    c.entry.position = reader_bounded(r, INT64_MAX);
-    c.entry.origin = reader_varint(r);
-    c.ts = reader_bounded(r, INT64_MAX);
-    r->bad |= c.slot_lo > c.slot_hi;
-    return c;
+    CODEC_WRITE(offer_codec, offer, out);
 }
 
 struct log_offer log_offer_decode(struct reader *r)
 {
-    struct log_offer offer = {.end = get_cursor(r)};
-    offer.first = reader_varint(r);
-    offer.leads = reader_bounded(r, 1);
-    offer.has_rows = reader_bounded(r, 1);
+    struct log_offer offer;
+    CODEC_READ(offer_codec, &offer, r);
     return offer;
 }
 
-static void get_status(struct reader *r, struct backup_status *s)
+static void status_codec(struct codec *c, struct backup_status *s)
 {
-    s->state = (uint8_t)reader_bounded(r, BACKUP_FAILING);
-    s->cluster = reader_u64(r);
-    s->point_ms = (int64_t)reader_bounded(r, INT64_MAX);
-    s->last_full_ms = (int64_t)reader_bounded(r, INT64_MAX);
-    s->fulls = reader_varint(r);
-    s->gaps = reader_varint(r);
-    s->full_in_progress = reader_bounded(r, 1);
-    s->full_percent = (uint8_t)reader_bounded(r, 100);
-    s->full_bytes = reader_varint(r);
-    s->uploaded_bytes = reader_varint(r);
-    s->errors = reader_varint(r);
-    get_error(r, s->error);
+    codec_varint(c, &s->state, BACKUP_FAILING);
+    codec_u64(c, &s->cluster);
+    codec_time(c, &s->point_ms, INT64_MAX);
+    codec_time(c, &s->last_full_ms, INT64_MAX);
+    codec_varint(c, &s->fulls, UINT64_MAX);
+    codec_varint(c, &s->gaps, UINT64_MAX);
+    codec_varint(c, &s->full_in_progress, 1);
+    codec_gauge(c, &s->full_percent, 100);
+    codec_varint(c, &s->full_bytes, UINT64_MAX);
+    codec_varint(c, &s->uploaded_bytes, UINT64_MAX);
+    codec_varint(c, &s->errors, UINT64_MAX);
+    error_codec(c, s->error);
 }
 
-static void get_poll(struct reader *r, struct backup_poll *p)
+static void poll_codec(struct codec *c, struct backup_poll *p)
 {
-    p->ballot = reader_varint(r);
-    p->index = reader_varint(r);
-    get_status(r, &p->status);
-    p->key = reader_u64(r);
-    p->status.fenced = reader_bounded(r, 1);
-    p->status.damaged = reader_bounded(r, 1);
-    p->status.check_is_behind = reader_bounded(r, 1);
-    p->status.damages = reader_varint(r);
-    p->status.checked_ms = (int64_t)reader_bounded(r, INT64_MAX);
-    p->status.oldest_ms = (int64_t)reader_bounded(r, INT64_MAX);
-    for (size_t i = 0; has_next(r, i, SLOT_COUNT); i++) {
-        struct log_cursor cursor = get_cursor(r);
-        buf_append(&p->cursors, &cursor, sizeof cursor);
-    }
+    codec_varint(c, &p->ballot, UINT64_MAX);
+    codec_varint(c, &p->index, UINT64_MAX);
+    status_codec(c, &p->status);
+    codec_u64(c, &p->key);
+    codec_varint(c, &p->status.fenced, 1);
+    codec_varint(c, &p->status.damaged, 1);
+    codec_varint(c, &p->status.check_is_behind, 1);
+    codec_varint(c, &p->status.damages, UINT64_MAX);
+    codec_time(c, &p->status.checked_ms, INT64_MAX);
+    codec_time(c, &p->status.oldest_ms, INT64_MAX);
+    struct log_cursor *cursor;
+    for (size_t i = 0; (cursor = element(c, &p->cursors, i, sizeof *cursor, SLOT_COUNT)); i++)
+        cursor_codec(c, cursor);
 }
 
-static void get_report(struct reader *r, struct backup_report *report)
+static void report_codec(struct codec *c, struct backup_report *r)
 {
-    report->log_order = reader_varint(r);
-    report->base_order = reader_varint(r);
-    report->requested_ms = (int64_t)reader_bounded(r, INT64_MAX >> COMMIT_TS_COUNTER_BITS);
-    report->can_upload = reader_bounded(r, 1);
-    get_error(r, report->error);
+    codec_varint(c, &r->log_order, UINT64_MAX);
+    codec_varint(c, &r->base_order, UINT64_MAX);
+    codec_time(c, &r->requested_ms, INT64_MAX >> COMMIT_TS_COUNTER_BITS);
+    codec_varint(c, &r->can_upload, 1);
+    error_codec(c, r->error);
     /* A node may keep the logs of former replicas beside those of its present ones. */
-    for (size_t i = 0; has_next(r, i, 4 * RING_GROUPS_MAX); i++) {
-        struct log_offer offer = log_offer_decode(r);
-        buf_append(&report->offers, &offer, sizeof offer);
+    struct log_offer *offer;
+    for (size_t i = 0; (offer = element(c, &r->offers, i, sizeof *offer, 4 * RING_GROUPS_MAX)); i++)
+        offer_codec(c, offer);
+}
+
+static void log_order_codec(struct codec *c, struct backup_order *o)
+{
+    codec_varint(c, &o->ticket, UINT64_MAX);
+    struct log_task *task;
+    for (size_t i = 0; (task = element(c, &o->tasks, i, sizeof *task, SLOT_COUNT)); i++) {
+        cursor_codec(c, &task->from);
+        cursor_codec(c, &task->right);
     }
 }
 
-static void get_log_order(struct reader *r, struct backup_order *o)
+static void base_order_codec(struct codec *c, struct backup_order *o)
 {
-    o->ticket = reader_varint(r);
-    for (size_t i = 0; has_next(r, i, SLOT_COUNT); i++) {
-        struct log_task task = {.from = get_cursor(r)};
-        task.right = get_cursor(r);
-        buf_append(&o->tasks, &task, sizeof task);
+    codec_varint(c, &o->ticket, UINT64_MAX);
+    codec_varint(c, &o->full, UINT64_MAX);
+    cursor_codec(c, &o->base);
+}
+
+static void result_codec(struct codec *c, struct backup_result *r)
+{
+    codec_varint(c, &r->ended, 1);
+    codec_varint(c, &r->has_more, 1);
+    error_codec(c, r->error);
+    if (c->out) return data_object_encode(&r->object, c->out);
+    codec_require(c, data_object_decode(c->in, &r->object));
+}
+
+static void message_codec(struct codec *c, struct backup_message *m)
+{
+    codec_u8(c, &m->type, UINT8_MAX);
+    codec_u64(c, &m->owner);
+    codec_varint(c, &m->number, UINT64_MAX);
+    switch (m->type) {
+    case BACKUP_POLL: poll_codec(c, &m->poll); break;
+    case BACKUP_REPORT: report_codec(c, &m->report); break;
+    case BACKUP_SHIP_LOG: log_order_codec(c, &m->order); break;
+    case BACKUP_SHIP_BASE: base_order_codec(c, &m->order); break;
+    case BACKUP_RESULT: result_codec(c, &m->result); break;
+    default: codec_require(c, false);
     }
+    codec_end(c);
 }
 
-static void get_base_order(struct reader *r, struct backup_order *o)
+void backup_message_encode(const struct backup_message *m, struct buf *out)
 {
-    o->ticket = reader_varint(r);
-    o->full = reader_varint(r);
-    o->base = get_cursor(r);
-}
-
-static void get_result(struct reader *r, struct backup_result *result)
-{
-    result->ended = reader_bounded(r, 1);
-    result->has_more = reader_bounded(r, 1);
-    get_error(r, result->error);
-    r->bad |= !data_object_decode(r, &result->object);
+    CODEC_WRITE(message_codec, m, out);
 }
 
 bool backup_message_decode(struct bytes in, struct backup_message *m)
 {
-    struct reader r = reader_of(in);
-    *m = (struct backup_message){.type = reader_u8(&r)};
-    m->owner = reader_u64(&r);
-    m->number = reader_varint(&r);
-    switch (m->type) {
-    case BACKUP_POLL: get_poll(&r, &m->poll); break;
-    case BACKUP_REPORT: get_report(&r, &m->report); break;
-    case BACKUP_SHIP_LOG: get_log_order(&r, &m->order); break;
-    case BACKUP_SHIP_BASE: get_base_order(&r, &m->order); break;
-    case BACKUP_RESULT: get_result(&r, &m->result); break;
-    default: return false;
-    }
-    return !r.bad && !reader_remaining(&r);
+    return CODEC_DECODE(message_codec, m, in);
 }
 
 void backup_message_deinit(struct backup_message *m)
