@@ -1,7 +1,7 @@
 /* Encodes, reads and writes the rows of group 0 that store jobs; see job.h for their formats. */
 #include "features/jobs/job_rows.h"
 #include "base/array.h"
-#include "base/assert.h"
+#include "base/codec.h"
 #include "base/mem.h"
 #include "shard/key_layout.h"
 
@@ -24,43 +24,29 @@ static bool flag(struct reader *r)
     return v == 1;
 }
 
-static uint8_t phase(struct reader *r)
+static void head_codec(struct codec *c, struct job_head *h)
 {
-    uint8_t v = reader_u8(r);
-    r->bad |= v > JOB_CANCELLED;
-    return v;
+    codec_version(c, HEAD_VERSION);
+    codec_varint(c, &h->epoch, UINT64_MAX);
+    codec_varint(c, &h->revision, UINT64_MAX);
+    codec_u8(c, &h->phase, JOB_CANCELLED);
+    codec_u8(c, &h->dropped, 1);
+    codec_varint(c, &h->spent_ms, UINT64_MAX);
+    codec_varint(c, &h->maps, JOB_TASKS_MAX);
+    codec_varint(c, &h->maps_done, h->maps);
+    codec_varint(c, &h->reduces, JOB_TASKS_MAX);
+    codec_varint(c, &h->reduces_done, h->reduces);
+    codec_rest(c, &h->error, JOB_ERROR_MAX);
 }
 
 void job_head_put(struct buf *out, const struct job_head *h)
 {
-    buf_u8(out, HEAD_VERSION);
-    buf_varint(out, h->epoch);
-    buf_varint(out, h->revision);
-    buf_u8(out, h->phase);
-    buf_u8(out, h->dropped);
-    buf_varint(out, h->spent_ms);
-    buf_varint(out, h->maps);
-    buf_varint(out, h->maps_done);
-    buf_varint(out, h->reduces);
-    buf_varint(out, h->reduces_done);
-    buf_append_bytes(out, h->error);
+    CODEC_WRITE(head_codec, h, out);
 }
 
 bool job_head_get(struct bytes in, struct job_head *h)
 {
-    struct reader r = reader_of(in);
-    uint8_t version = reader_u8(&r);
-    *h = (struct job_head){.epoch = reader_varint(&r)};
-    h->revision = reader_varint(&r);
-    h->phase = phase(&r);
-    h->dropped = flag(&r);
-    h->spent_ms = reader_varint(&r);
-    h->maps = (uint32_t)reader_bounded(&r, JOB_TASKS_MAX);
-    h->maps_done = (uint32_t)reader_bounded(&r, h->maps);
-    h->reduces = (uint32_t)reader_bounded(&r, JOB_TASKS_MAX);
-    h->reduces_done = (uint32_t)reader_bounded(&r, h->reduces);
-    h->error = reader_take(&r, reader_remaining(&r));
-    return !r.bad && version == HEAD_VERSION && h->error.size <= JOB_ERROR_MAX;
+    return CODEC_DECODE(head_codec, h, in);
 }
 
 bool job_head_of(struct bytes record, struct job_head *h)
@@ -80,79 +66,62 @@ bool job_head_of(struct bytes record, struct job_head *h)
     return true;
 }
 
+static void progress_codec(struct codec *c, struct job_progress *p)
+{
+    codec_version(c, PROGRESS_VERSION);
+    codec_u64(c, &p->epoch);
+    codec_u16(c, &p->node, UINT16_MAX);
+    codec_u64(c, &p->at_ms);
+    codec_u8(c, &p->phase, JOB_CANCELLED);
+    codec_u32(c, &p->maps);
+    codec_u32(c, &p->maps_done);
+    codec_u32(c, &p->reduces);
+    codec_u32(c, &p->reduces_done);
+    codec_u32(c, &p->running);
+    codec_u32(c, &p->failures);
+    codec_u64(c, &p->spent_ms);
+    codec_u64(c, &p->records);
+    codec_u64(c, &p->bytes);
+    codec_end(c);
+}
+
 void job_progress_put(struct buf *out, const struct job_progress *progress)
 {
-    buf_u8(out, PROGRESS_VERSION);
-    buf_u64(out, progress->epoch);
-    buf_u16(out, progress->node);
-    buf_u64(out, progress->at_ms);
-    buf_u8(out, progress->phase);
-    buf_u32(out, progress->maps);
-    buf_u32(out, progress->maps_done);
-    buf_u32(out, progress->reduces);
-    buf_u32(out, progress->reduces_done);
-    buf_u32(out, progress->running);
-    buf_u32(out, progress->failures);
-    buf_u64(out, progress->spent_ms);
-    buf_u64(out, progress->records);
-    buf_u64(out, progress->bytes);
+    CODEC_WRITE(progress_codec, progress, out);
 }
 
 bool job_progress_get(struct bytes in, struct job_progress *progress)
 {
-    struct reader r = reader_of(in);
-    uint8_t version = reader_u8(&r);
-    *progress = (struct job_progress){.epoch = reader_u64(&r)};
-    progress->node = reader_u16(&r);
-    progress->at_ms = reader_u64(&r);
-    progress->phase = phase(&r);
-    progress->maps = reader_u32(&r);
-    progress->maps_done = reader_u32(&r);
-    progress->reduces = reader_u32(&r);
-    progress->reduces_done = reader_u32(&r);
-    progress->running = reader_u32(&r);
-    progress->failures = reader_u32(&r);
-    progress->spent_ms = reader_u64(&r);
-    progress->records = reader_u64(&r);
-    progress->bytes = reader_u64(&r);
-    return fully_read(&r) && version == PROGRESS_VERSION;
+    return CODEC_DECODE(progress_codec, progress, in);
+}
+
+static void summary_codec(struct codec *c, struct job_summary *s)
+{
+    codec_u64(c, &s->job);
+    codec_u64(c, &s->submitted_ms);
+    codec_u64(c, &s->spent_ms);
+    codec_u8(c, &s->phase, JOB_CANCELLED);
+    codec_u8(c, &s->dropped, 1);
+    codec_u32(c, &s->maps);
+    codec_u32(c, &s->maps_done);
+    codec_u32(c, &s->reduces);
+    codec_u32(c, &s->reduces_done);
+    codec_blob(c, &s->name, SIZE_MAX);
+    codec_blob(c, &s->error, SIZE_MAX);
+    if (!codec_more(c, s->db)) return;
+    codec_u8(c, &s->db, JOB_DATABASES - 1);
+    codec_require(c, s->db);
+    codec_end(c);
 }
 
 void job_summary_put(struct buf *out, const struct job_summary *s)
 {
-    buf_u64(out, s->job);
-    buf_u64(out, s->submitted_ms);
-    buf_u64(out, s->spent_ms);
-    buf_u8(out, s->phase);
-    buf_u8(out, s->dropped);
-    buf_u32(out, s->maps);
-    buf_u32(out, s->maps_done);
-    buf_u32(out, s->reduces);
-    buf_u32(out, s->reduces_done);
-    buf_blob(out, s->name);
-    buf_blob(out, s->error);
-    if (s->db) buf_u8(out, s->db);
+    CODEC_WRITE(summary_codec, s, out);
 }
 
 bool job_summary_get(struct bytes in, struct job_summary *s)
 {
-    struct reader r = reader_of(in);
-    *s = (struct job_summary){.job = reader_u64(&r)};
-    s->submitted_ms = reader_u64(&r);
-    s->spent_ms = reader_u64(&r);
-    s->phase = phase(&r);
-    s->dropped = flag(&r);
-    s->maps = reader_u32(&r);
-    s->maps_done = reader_u32(&r);
-    s->reduces = reader_u32(&r);
-    s->reduces_done = reader_u32(&r);
-    s->name = reader_blob(&r);
-    s->error = reader_blob(&r);
-    if (reader_remaining(&r)) {
-        s->db = reader_u8(&r);
-        r.bad |= !s->db || s->db >= JOB_DATABASES;
-    }
-    return fully_read(&r);
+    return CODEC_DECODE(summary_codec, s, in);
 }
 
 bool job_rows_get(struct bytes in, struct job_rows *rows)

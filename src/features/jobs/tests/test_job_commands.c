@@ -883,7 +883,9 @@ TEST(truncated_or_overlong_encodings_are_rejected)
     struct buf b = {0};
     job_progress_put(&b, &(struct job_progress){.phase = JOB_MAP, .maps = 5});
     expect_whole(decodes_progress, &b);
-    job_progress_put(&b, &(struct job_progress){.phase = JOB_CANCELLED + 1});
+    job_progress_put(&b, &(struct job_progress){.phase = JOB_CANCELLED});
+    assert_true(decodes_progress(buf_bytes(&b)));
+    b.data[1 + 8 + 2 + 8]++; /* the phase */
     assert_false(decodes_progress(buf_bytes(&b)));
     buf_clear(&b);
 
