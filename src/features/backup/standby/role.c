@@ -1,6 +1,7 @@
 #include "features/backup/standby/role.h"
 
 #include "base/array.h"
+#include "base/codec.h"
 #include "redis/command/follow.h"
 #include "redis/internal/cluster_map_rows.h"
 #include "shard/key_layout.h"
@@ -13,27 +14,28 @@
 
 /* ---- the row ---- */
 
-static void put_backup(const struct role_backup *b, struct buf *out)
+static void backup_codec(struct codec *c, struct role_backup *b)
 {
-    buf_u64(out, b->id);
-    buf_blob(out, bytes_str(b->target));
-    buf_blob(out, bytes_str(b->endpoint));
+    codec_u64(c, &b->id);
+    codec_text(c, b->target, sizeof b->target);
+    codec_text(c, b->endpoint, sizeof b->endpoint);
 }
 
-static void row_encode(const struct role_row *row, struct buf *out)
+static void row_codec(struct codec *c, struct role_row *row)
 {
-    buf_u64(out, row->revision);
-    buf_u8(out, row->hold);
-    buf_u8(out, row->forced);
-    buf_u64(out, (uint64_t)row->last_ms);
-    put_backup(&row->peer, out);
-    put_backup(&row->owed, out);
-    buf_u64(out, row->owed_serial);
-    buf_u64(out, row->mark_successor);
-    buf_u64(out, row->mark_serial);
-    buf_u64(out, row->overridden);
-    buf_u8(out, row->accepts_loss);
-    buf_u64(out, (uint64_t)row->refused_ms);
+    codec_u64(c, &row->revision);
+    codec_varint(c, &row->hold, ROLE_RETIRED);
+    codec_varint(c, &row->forced, 1);
+    codec_u64(c, &row->last_ms);
+    backup_codec(c, &row->peer);
+    backup_codec(c, &row->owed);
+    codec_u64(c, &row->owed_serial);
+    codec_u64(c, &row->mark_successor);
+    codec_u64(c, &row->mark_serial);
+    codec_u64(c, &row->overridden);
+    codec_varint(c, &row->accepts_loss, 1);
+    codec_u64(c, &row->refused_ms);
+    codec_end(c);
 }
 
 /* `to` must be zeroed. */
@@ -43,30 +45,10 @@ static bool copy_text(char *to, size_t size, struct bytes text)
     return strlen(to) == text.size;
 }
 
-static bool get_backup(struct reader *in, struct role_backup *b)
-{
-    b->id = reader_u64(in);
-    return copy_text(b->target, sizeof b->target, reader_blob(in)) &&
-           copy_text(b->endpoint, sizeof b->endpoint, reader_blob(in));
-}
-
 static bool row_decode(struct bytes value, struct role_row *row)
 {
-    struct reader in = reader_of(value);
     *row = (struct role_row){0};
-    if (!value.size) return true;
-    row->revision = reader_u64(&in);
-    row->hold = (uint8_t)reader_bounded(&in, ROLE_RETIRED);
-    row->forced = reader_bounded(&in, 1);
-    row->last_ms = (int64_t)reader_u64(&in);
-    if (!get_backup(&in, &row->peer) || !get_backup(&in, &row->owed)) return false;
-    row->owed_serial = reader_u64(&in);
-    row->mark_successor = reader_u64(&in);
-    row->mark_serial = reader_u64(&in);
-    row->overridden = reader_u64(&in);
-    row->accepts_loss = reader_bounded(&in, 1);
-    row->refused_ms = (int64_t)reader_u64(&in);
-    return !in.bad && !reader_remaining(&in);
+    return !value.size || CODEC_DECODE(row_codec, row, value);
 }
 
 bool role_decode(struct bytes in, struct role_rows *r)
@@ -311,7 +293,7 @@ static void change_role(struct change *c, const struct verb *verb, uint64_t revi
     c->row->revision++;
     if (!verb->apply(c)) return;
     struct buf key = row_key(), value = {0};
-    row_encode(c->row, &value);
+    CODEC_WRITE(row_codec, c->row, &value);
     view_put(c->v, buf_bytes(&key), buf_bytes(&value));
     buf_deinit(&key);
     buf_deinit(&value);
@@ -335,7 +317,7 @@ void role_get(struct view *v, const struct cmd_args *a, struct reply *out)
     struct buf part = {0}, both = {0};
     (void)a;
     if (!read_rows(v, &r, out)) return;
-    row_encode(&r.row, &part);
+    CODEC_WRITE(row_codec, &r.row, &part);
     buf_blob(&both, buf_bytes(&part));
     buf_clear(&part);
     standby_state_encode(&r.state, &part);

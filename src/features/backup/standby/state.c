@@ -1,6 +1,7 @@
 /* The rows and the internal commands of a standby; see standby.h. */
 #include "features/backup/standby/state.h"
 #include "base/array.h"
+#include "base/codec.h"
 #include "redis/command/follow.h"
 #include "redis/command/scan_txn.h"
 #include "redis/encoding/object.h"
@@ -39,27 +40,32 @@ int64_t standby_state_fresh_ms(const struct standby_state *s)
     return s->phase == STANDBY_FOLLOWING ? s->fresh_ms : s->phase == STANDBY_PAUSED ? s->own_ms : 0;
 }
 
+static void state_codec(struct codec *c, struct standby_state *s)
+{
+    codec_version(c, STATE_VERSION);
+    codec_varint(c, &s->phase, STANDBY_PAUSED); /* follow.c reads this byte */
+    codec_varint(c, &s->loading, 1);
+    codec_flags(c, CODEC_VARINT, 0b111, &s->end_requested, &s->had_lost_steps, &s->reloading);
+    codec_u64(c, &s->stamp);
+    codec_u64(c, &s->archive);
+    codec_u64(c, &s->point_ms);
+    codec_u64(c, &s->fresh_ms);
+    codec_u64(c, &s->end_ms);
+    codec_u64(c, &s->own_ms);
+    codec_u64(c, &s->objid_max);
+    codec_u64(c, &s->index);
+    codec_u64(c, &s->reserved_next);
+    codec_u64(c, &s->fresh_ms_max);
+    codec_u32(c, &s->next_part);
+    codec_u32(c, &s->part_end);
+    codec_text(c, s->source, sizeof s->source);
+    codec_text(c, s->endpoint, sizeof s->endpoint);
+    codec_end(c);
+}
+
 void standby_state_encode(const struct standby_state *s, struct buf *out)
 {
-    const uint64_t numbers[] = {s->stamp,
-                                s->archive,
-                                (uint64_t)s->point_ms,
-                                (uint64_t)s->fresh_ms,
-                                (uint64_t)s->end_ms,
-                                (uint64_t)s->own_ms,
-                                s->objid_max,
-                                s->index,
-                                s->reserved_next,
-                                (uint64_t)s->fresh_ms_max};
-    buf_u8(out, STATE_VERSION);
-    buf_u8(out, s->phase); /* follow.c reads this byte */
-    buf_u8(out, s->loading);
-    buf_u8(out, (uint8_t)(s->end_requested | s->had_lost_steps << 1 | s->reloading << 2));
-    for (size_t i = 0; i < COUNT_OF(numbers); i++) buf_u64(out, numbers[i]);
-    buf_u32(out, s->next_part);
-    buf_u32(out, s->part_end);
-    buf_blob(out, bytes_str(s->source));
-    buf_blob(out, bytes_str(s->endpoint));
+    CODEC_WRITE(state_codec, s, out);
 }
 
 static bool copy_text(char *to, size_t size, struct bytes text)
@@ -72,31 +78,8 @@ static bool copy_text(char *to, size_t size, struct bytes text)
 
 bool standby_state_decode(struct bytes in, struct standby_state *s)
 {
-    struct reader r = reader_of(in);
     *s = (struct standby_state){0};
-    if (!in.size) return true;
-    if (reader_u8(&r) != STATE_VERSION) return false;
-    s->phase = (uint8_t)reader_bounded(&r, STANDBY_PAUSED);
-    s->loading = reader_bounded(&r, 1);
-    uint64_t flags = reader_bounded(&r, 7);
-    s->end_requested = flags & 1;
-    s->had_lost_steps = flags & 2;
-    s->reloading = flags & 4;
-    s->stamp = reader_u64(&r);
-    s->archive = reader_u64(&r);
-    s->point_ms = (int64_t)reader_u64(&r);
-    s->fresh_ms = (int64_t)reader_u64(&r);
-    s->end_ms = (int64_t)reader_u64(&r);
-    s->own_ms = (int64_t)reader_u64(&r);
-    s->objid_max = reader_u64(&r);
-    s->index = reader_u64(&r);
-    s->reserved_next = reader_u64(&r);
-    s->fresh_ms_max = (int64_t)reader_u64(&r);
-    s->next_part = reader_u32(&r);
-    s->part_end = reader_u32(&r);
-    return copy_text(s->source, sizeof s->source, reader_blob(&r)) &&
-           copy_text(s->endpoint, sizeof s->endpoint, reader_blob(&r)) && !r.bad &&
-           !reader_remaining(&r);
+    return !in.size || CODEC_DECODE(state_codec, s, in);
 }
 
 bool standby_state_read(struct view *v, struct standby_state *s, struct reply *out)
