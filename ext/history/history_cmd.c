@@ -1,5 +1,6 @@
 /* synod history: prints the outages, errors and events that the nodes have recorded. */
 #include "features/backup/cli/backup_args.h"
+#include "base/date.h"
 #include "cli/clock.h"
 #include "cli/commands.h"
 #include "cli/request.h"
@@ -10,7 +11,6 @@
 
 #define STEPS        900 /* the resolution of the times of errors */
 #define METRICS_ROWS 24
-#define TIME_SIZE    24
 #define TEXT_COLUMN  55 /* where the text of an incident begins */
 
 static const char usage[] =
@@ -37,27 +37,18 @@ static const char *text(const json_t *object, const char *name)
     return value ? value : "";
 }
 
-/* Formats a time in UTC, as in the server log. */
-static const char *format_time(int64_t ms, char out[TIME_SIZE])
-{
-    struct tm t = {0};
-    (void)gmtime_r(&(time_t){ms / 1000}, &t);
-    if (!strftime(out, TIME_SIZE, "%Y-%m-%d %H:%M:%S", &t)) *out = 0;
-    return out;
-}
-
-static const char *format_duration(int64_t ms, char out[TIME_SIZE])
+static const char *format_duration(int64_t ms, char out[DATE_SIZE])
 {
     int s = (int)((ms + 500) / 1000);
     if (s < 120) {
-        snprintf(out, TIME_SIZE, "%d s", s);
+        snprintf(out, DATE_SIZE, "%d s", s);
         return out;
     }
     if (s < 7200) {
-        snprintf(out, TIME_SIZE, "%d min", (s + 30) / 60);
+        snprintf(out, DATE_SIZE, "%d min", (s + 30) / 60);
         return out;
     }
-    snprintf(out, TIME_SIZE, "%.1f h", s / 3600.0);
+    snprintf(out, DATE_SIZE, "%.1f h", s / 3600.0);
     return out;
 }
 
@@ -78,10 +69,10 @@ static int compare_entries(const void *a, const void *b)
 
 static void print_period(const struct entry *e)
 {
-    char time[TIME_SIZE], duration[TIME_SIZE];
+    char time[DATE_SIZE], duration[DATE_SIZE];
     bool earlier = json_is_true(json_object_get(e->item, "began_earlier"));
     bool continues = json_is_true(json_object_get(e->item, "continues"));
-    printf("  %s  %7s  node %-2lld %-13s  %s%s%s\n", format_time(e->time_ms, time),
+    printf("  %s  %7s  node %-2lld %-13s  %s%s%s\n", date_format(e->time_ms, DATE_UTC, time),
            format_duration(number(e->item, "to_ms") - e->time_ms, duration), (long long)e->node,
            text(e->item, "kind"), text(e->item, "text"), earlier ? " (began earlier)" : "",
            continues ? " (continues)" : "");
@@ -99,8 +90,8 @@ static void print_period(const struct entry *e)
 
 static void print_event(const struct entry *e)
 {
-    char time[TIME_SIZE];
-    printf("  %s  node %-2lld %-7s  %s\n", format_time(e->time_ms, time), (long long)e->node,
+    char time[DATE_SIZE];
+    printf("  %s  node %-2lld %-7s  %s\n", date_format(e->time_ms, DATE_UTC, time), (long long)e->node,
            text(e->item, "kind"), text(e->item, "text"));
 }
 
@@ -135,7 +126,7 @@ static void print_errors(const json_t *reports)
         json_object_foreach(json_object_get(report, "errors"), code, counts)
         {
             int64_t total = 0, first_ms = 0, last_ms = 0, step_ms = number(report, "step_ms");
-            char first[TIME_SIZE], last[TIME_SIZE];
+            char first[DATE_SIZE], last[DATE_SIZE];
             json_array_foreach(counts, step, count)
             {
                 if (!json_integer_value(count)) continue;
@@ -145,7 +136,7 @@ static void print_errors(const json_t *reports)
             }
             printf("  node %-2lld %-12s %9lld  between %s and %s\n",
                    (long long)number(report, "node"), code, (long long)total,
-                   format_time(first_ms, first), format_time(last_ms + step_ms, last));
+                   date_format(first_ms, DATE_UTC, first), date_format(last_ms + step_ms, DATE_UTC, last));
             any = true;
         }
     }
@@ -167,11 +158,11 @@ static void print_metrics(const json_t *report)
            (long long)number(report, "node"), "TIME", "CMDS/S", "ERRORS", "P99 MS", "CPU %",
            "MEM MB", "FREE MB", "SYNC MS", "NET KB/S");
     for (size_t i = 0; i < json_array_size(json_object_get(s, "covered_ms")); i++) {
-        char time[TIME_SIZE];
+        char time[DATE_SIZE];
         double ms = value_at(s, "covered_ms", i), errors = 0;
         const char *code;
         json_t *counts;
-        format_time(number(report, "from_ms") + (int64_t)i * number(report, "step_ms"), time);
+        date_format(number(report, "from_ms") + (int64_t)i * number(report, "step_ms"), DATE_UTC, time);
         if (ms <= 0) {
             if (began) printf("  %s %9s\n", time, "no data");
             continue;
@@ -193,12 +184,12 @@ static void print_metrics(const json_t *report)
 
 static void print_limits(const struct history_args *a, const json_t *report)
 {
-    char time[TIME_SIZE];
+    char time[DATE_SIZE];
     long long node = number(report, "node");
     long long omitted = number(report, "events_omitted") + number(report, "periods_omitted");
     if (number(report, "oldest_ms") > a->from_ms)
         printf("The history of node %lld begins at %s.\n", node,
-               format_time(number(report, "oldest_ms"), time));
+               date_format(number(report, "oldest_ms"), DATE_UTC, time));
     if (omitted)
         printf("Node %lld has %lld earlier entries; choose a shorter range.\n", node, omitted);
     if (*text(report, "error"))
@@ -207,8 +198,8 @@ static void print_limits(const struct history_args *a, const json_t *report)
 
 static void print_reports(const struct history_args *a, const json_t *reports)
 {
-    char from[TIME_SIZE], to[TIME_SIZE];
-    printf("From %s to %s UTC\n", format_time(a->from_ms, from), format_time(a->to_ms, to));
+    char from[DATE_SIZE], to[DATE_SIZE];
+    printf("From %s to %s UTC\n", date_format(a->from_ms, DATE_UTC, from), date_format(a->to_ms, DATE_UTC, to));
     for (size_t i = 0; i < json_array_size(reports); i++)
         print_limits(a, json_array_get(reports, i));
     if (a->metrics) {

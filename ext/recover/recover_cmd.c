@@ -1,6 +1,7 @@
 /* synod recover: turns the surviving data directories and the backup of a cluster that has lost a
  * majority into the first node of a new cluster (docs/how-to/recover.md). */
 #include "features/backup/archive/dispute.h"
+#include "base/date.h"
 #include "ext/recover/recovery.h"
 #include "features/backup/archive/replay_batch.h"
 #include "features/backup/archive/sizes.h"
@@ -102,9 +103,9 @@ static int open_backup(struct recover *r)
 
 /* ---- the plan ---- */
 
-static const char *time_of(uint64_t ts, char out[BACKUP_TIME_SIZE])
+static const char *time_of(uint64_t ts, char out[DATE_SIZE])
 {
-    return commit_ts_ms(ts) ? backup_time_format(commit_ts_ms(ts), out) : "the start";
+    return commit_ts_ms(ts) ? date_format(commit_ts_ms(ts), DATE_EXACT, out) : "the start";
 }
 
 static bool is_empty(const struct recovery_part *p)
@@ -114,7 +115,7 @@ static bool is_empty(const struct recovery_part *p)
 
 static void print_part(const struct recovery_part *p)
 {
-    char slots[16], time[BACKUP_TIME_SIZE];
+    char slots[16], time[DATE_SIZE];
     snprintf(slots, sizeof slots, "%u-%u", p->slot_lo, p->slot_hi - 1u);
     if (is_empty(p))
         return (void)printf("  %-12s %-25s none: ALL THESE KEYS ARE LOST\n", slots, "-");
@@ -141,7 +142,7 @@ static const char *limit_text(const struct recovery_plan *plan, char *out, size_
 static void print_loss(const struct recover *r)
 {
     const struct recovery_plan *plan = &r->plan;
-    char cut[BACKUP_TIME_SIZE], newest[BACKUP_TIME_SIZE], why[128];
+    char cut[DATE_SIZE], newest[DATE_SIZE], why[128];
     if (plan->cut_ts == RECOVERY_NO_CUT)
         puts("\nLost: any later writes, which only the lost nodes had.");
     else
@@ -162,7 +163,7 @@ static int print_plan(const struct recover *r)
     recover_survey_print(&r->survey);
     if (r->backup_ms)
         printf("backup:   %016" PRIx64 " in %s, up to %s\n", r->backup.archive.cluster,
-               r->node.backup_target, backup_time_format(r->backup_ms, text));
+               r->node.backup_target, date_format(r->backup_ms, DATE_EXACT, text));
     else
         printf("backup:   %s\n", r->backup.catalog ? "has no restore point" : "none");
     fflush(stdout);

@@ -3,6 +3,7 @@
  * (node/groups/repair.h). It replays the affected slots into a scratch engine, and answers the
  * requests that SYNOD FILL returns. */
 #include "features/backup/archive/replay.h"
+#include "base/date.h"
 #include "features/backup/cli/backup_args.h"
 #include "cli/scratch_dir.h"
 #include "cli/clock.h"
@@ -90,7 +91,7 @@ static int replay(struct repair *r, const struct catalog *catalog)
 /* Waits for a restore point that includes the commit timestamp `ts`, and replays it. */
 static int load_rows(struct repair *r, uint64_t ts)
 {
-    char has[BACKUP_TIME_SIZE], needs[BACKUP_TIME_SIZE];
+    char has[DATE_SIZE], needs[DATE_SIZE];
     for (uint64_t began_ms = clock_ms();; sleep(1)) {
         struct backup_source source;
         int status = backup_source_open("repair", &r->args, &source);
@@ -104,8 +105,8 @@ static int load_rows(struct repair *r, uint64_t ts)
             return cli_fail("the newest restore point is %s, but the lost keys may have changed "
                             "until %s; make the backup work again, or give the keys up with "
                             "--accept-loss",
-                            backup_time_format(r->point_ms, has),
-                            backup_time_format(commit_ts_ms(ts), needs));
+                            date_format(r->point_ms, DATE_EXACT, has),
+                            date_format(commit_ts_ms(ts), DATE_EXACT, needs));
     }
 }
 
@@ -185,7 +186,7 @@ static int serve_node(struct repair *r, const char *address, int64_t *waiting)
 
 static int serve_nodes(struct repair *r, const struct cluster_status *o)
 {
-    char time[BACKUP_TIME_SIZE];
+    char time[DATE_SIZE];
     r->progress_ms = clock_ms();
     for (int64_t waiting = 1; waiting; usleep(POLL_US)) {
         waiting = 0;
@@ -204,7 +205,7 @@ static int serve_nodes(struct repair *r, const struct cluster_status *o)
                    o->node[i].id);
     if (r->engine)
         printf("Repaired with %" PRIu64 " bytes from the restore point %s. No write was lost.\n",
-               r->bytes, backup_time_format(r->point_ms, time));
+               r->bytes, date_format(r->point_ms, DATE_EXACT, time));
     else
         puts("No keys are lost, so nothing was fetched from the backup.");
     return EXIT_DONE;

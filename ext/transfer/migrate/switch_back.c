@@ -4,6 +4,7 @@
  */
 #include "ext/transfer/migrate/mirror.h"
 
+#include "base/date.h"
 #include "features/backup/archive/index.h"
 #include "base/array.h"
 #include "cli/clock.h"
@@ -368,11 +369,11 @@ static int switch_without_synod(struct switch_back *b, const char *at)
         !mirror_open_server(m, &b->may_be_open))
         return cli_fail("cannot switch back: %s", s->error);
     open_replicas(m);
-    char time[ARCHIVE_TIME_MAX];
+    char time[DATE_SIZE];
     printf("switched back: %s accepts writes. It has the writes up to %s; keep synod from "
            "restarting\n",
            s->master[0].address,
-           m->checkpoint.complete_ms ? archive_time_text((int64_t)m->checkpoint.complete_ms, time)
+           m->checkpoint.complete_ms ? date_format((int64_t)m->checkpoint.complete_ms, DATE_EXACT, time)
                                      : "the promotion");
     return EXIT_DONE;
 }

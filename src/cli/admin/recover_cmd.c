@@ -1,6 +1,7 @@
 /* synod group recover: restarts groups that have permanently lost their majority from the replicas
  * in one data directory (node/cluster/unsafe_recovery.c). The directory's node must be stopped. */
 #include "base/mem.h"
+#include "base/date.h"
 #include "node/cluster/unsafe_recovery.h"
 #include "cli/admin/recover.h"
 #include "cli/options.h"
@@ -69,11 +70,8 @@ static void close_all(struct data_directory *p)
 
 static void print_time(int64_t ms)
 {
-    char text[32] = "-";
-    time_t at = (time_t)(ms / 1000);
-    struct tm tm;
-    if (ms) strftime(text, sizeof text, "%Y-%m-%d %H:%M:%S", localtime_r(&at, &tm));
-    printf("%-20s", text);
+    char text[DATE_SIZE];
+    printf("%-20s", ms ? date_format(ms, DATE_LOCAL, text) : "-");
 }
 
 static void print_survivors(const struct data_directory *p)

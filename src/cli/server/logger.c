@@ -1,4 +1,5 @@
 #include "cli/server/logger.h"
+#include "base/date.h"
 
 #include <time.h>
 
@@ -22,12 +23,8 @@ void logger_escape(struct buf *out, const char *message)
 
 static void put_time(struct buf *out, int64_t wall_ms)
 {
-    char text[32];
-    struct tm tm = {0};
-    time_t seconds = (time_t)(wall_ms / 1000);
-    (void)gmtime_r(&seconds, &tm);
-    buf_append(out, text, strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%S", &tm));
-    buf_printf(out, ".%03dZ", (int)(wall_ms % 1000));
+    char text[DATE_SIZE];
+    buf_append_bytes(out, bytes_str(date_format(wall_ms, DATE_EXACT, text)));
 }
 
 static void put_json_string(struct buf *out, const char *message)

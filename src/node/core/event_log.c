@@ -1,4 +1,5 @@
 #include "node/core/event_log.h"
+#include "base/date.h"
 #include "base/mem.h"
 #include "node/core/core.h"
 #include "shard/key_layout.h"
@@ -66,8 +67,7 @@ static bool admits_flush(struct flush_limits *l, const struct flush_event *f, ui
 
 static void describe_flush(const struct flush_event *f, struct buf *out)
 {
-    char date[32];
-    struct tm t = {0};
+    char date[DATE_SIZE];
     static const char *const names[] = {[FLUSH_CLEAR] = "FLUSHDB of database",
                                         [FLUSH_SWAP] = "SWAPDB of databases",
                                         [FLUSH_ANY_MATCH] = "DELMATCH in database",
@@ -78,10 +78,8 @@ static void describe_flush(const struct flush_event *f, struct buf *out)
         buf_printf(out, "%s %d", names[f->kind], __builtin_ctzll(f->dbs));
         for (uint64_t dbs = f->dbs; dbs &= dbs - 1;) buf_printf(out, ",%d", __builtin_ctzll(dbs));
     }
-    (void)gmtime_r(&(time_t){f->point_ms / 1000}, &t);
-    if (!strftime(date, sizeof date, "%Y-%m-%dT%H:%M:%S", &t)) *date = 0;
-    buf_printf(out, "%s; the restore point before it is %s.%03dZ",
-               f->is_certain ? "" : " (outcome unknown)", date, (int)(f->point_ms % 1000));
+    buf_printf(out, "%s; the restore point before it is %s",
+               f->is_certain ? "" : " (outcome unknown)", date_format(f->point_ms, DATE_EXACT, date));
 }
 
 void event_log_flush(struct node *n, const struct flush_event *f)

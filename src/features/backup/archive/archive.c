@@ -36,15 +36,6 @@ void archive_sha256(struct bytes data, uint8_t out[ARCHIVE_SHA256_BYTES])
     ASSERT(done == 1);
 }
 
-const char *archive_time_text(int64_t ms, char text[ARCHIVE_TIME_MAX])
-{
-    struct tm utc = {0};
-    gmtime_r(&(time_t){ms / 1000}, &utc);
-    size_t size = strftime(text, ARCHIVE_TIME_MAX, "%Y-%m-%dT%H:%M:%S", &utc);
-    snprintf(text + size, ARCHIVE_TIME_MAX - size, ".%03dZ", (int)(ms % 1000));
-    return text;
-}
-
 /* ---- names ---- */
 
 void archive_name(uint64_t cluster, const char *folder, uint64_t number, char name[OBJECT_NAME_MAX])

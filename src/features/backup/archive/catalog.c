@@ -7,6 +7,7 @@
  * again and compares the number with the floor (INV-CATALOG-2). */
 #include "features/backup/archive/catalog.h"
 
+#include "base/date.h"
 #include "features/backup/archive/dispute.h"
 #include "features/backup/archive/summary.h"
 #include "base/array.h"
@@ -335,7 +336,7 @@ enum archive_result catalog_check_end(const struct catalog *c, struct object_err
 
 enum archive_result catalog_check_newest(const struct catalog *c, struct object_error *error)
 {
-    char name[OBJECT_NAME_MAX], time[ARCHIVE_TIME_MAX];
+    char name[OBJECT_NAME_MAX], time[DATE_SIZE];
     const struct summary *s = &c->summary;
     int64_t newest_ms = catalog_status(c).restorable_ms, log_ms = archive_ms_ended_by(s->log_ts);
     bool is_superseded = false; /* by a later full backup */
@@ -346,7 +347,7 @@ enum archive_result catalog_check_newest(const struct catalog *c, struct object_
         return archive_error(error, ARCHIVE_DAMAGED,
                              "the log continues until %s, but it has a gap after which no full "
                              "backup was completed",
-                             archive_time_text(log_ms, time));
+                             date_format(log_ms, DATE_EXACT, time));
     struct signature weakest = {.since = s->missing_key != 0,
                                 .key = s->missing_key,
                                 .checked = !s->missing_key && !s->has_unsigned};

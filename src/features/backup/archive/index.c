@@ -1,6 +1,7 @@
 /* The envelope of indexes and checkpoints, and the encoding of indexes. */
 #include "features/backup/archive/index.h"
 
+#include "base/date.h"
 #include "base/mem.h"
 #include "crypto/master_keys.h"
 
@@ -82,7 +83,7 @@ enum archive_result envelope_check_trust(const struct archive *a, const char *na
                                          struct signature signature, bool must_be_signed,
                                          int64_t newest_ms, struct object_error *error)
 {
-    char time[ARCHIVE_TIME_MAX];
+    char time[DATE_SIZE];
     if (!a->keys || signature.checked) return ARCHIVE_OK;
     if (signature.since)
         return archive_error(
@@ -97,7 +98,7 @@ enum archive_result envelope_check_trust(const struct archive *a, const char *na
         "backup object %s of %s is not signed with a master key, so it may be forged; if the "
         "cluster turned encryption on only later, give that time with "
         "--trust-unsigned-until",
-        name, archive_time_text(newest_ms, time));
+        name, date_format(newest_ms, DATE_EXACT, time));
 }
 
 enum archive_result envelope_read(const struct archive *a, const char *folder, uint64_t number,

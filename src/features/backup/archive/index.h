@@ -36,8 +36,6 @@ enum archive_result archive_list(const struct archive *a, const char *folder, ui
                                               const struct object_entry *entry),
                                  void *ctx, struct object_error *error);
 /* Formats Unix milliseconds as 2026-03-01T14:30:00.250Z, and returns `text`. */
-#define ARCHIVE_TIME_MAX 48
-const char *archive_time_text(int64_t ms, char text[ARCHIVE_TIME_MAX]);
 bool data_object_is_valid(const struct data_object *o);
 void pieces_encode(const struct piece *pieces, uint32_t count, struct buf *out);
 

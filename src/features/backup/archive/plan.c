@@ -2,6 +2,7 @@
  * over a damaged index, so a restore fails only if it needs something that is lost. */
 #include "features/backup/archive/plan.h"
 
+#include "base/date.h"
 #include "features/backup/archive/prefetch.h"
 #include "features/backup/archive/summary.h"
 #include "base/assert.h"
@@ -262,13 +263,13 @@ uint64_t plan_limit(struct plan *p)
 static enum archive_result refuse(const struct catalog *c, int64_t to_ms, uint64_t full,
                                   struct object_error *error)
 {
-    char wanted[ARCHIVE_TIME_MAX], before[ARCHIVE_TIME_MAX], after[ARCHIVE_TIME_MAX];
+    char wanted[DATE_SIZE], before[DATE_SIZE], after[DATE_SIZE];
     uint32_t count, next = 0;
     struct catalog_range *ranges = catalog_ranges(c, &count);
     while (next < count && ranges[next].from_ms <= to_ms) next++;
-    archive_time_text(to_ms, wanted);
-    if (next > 0) archive_time_text(ranges[next - 1].to_ms, before);
-    if (next < count) archive_time_text(ranges[next].from_ms, after);
+    date_format(to_ms, DATE_EXACT, wanted);
+    if (next > 0) date_format(ranges[next - 1].to_ms, DATE_EXACT, before);
+    if (next < count) date_format(ranges[next].from_ms, DATE_EXACT, after);
     mem_free(ranges);
     if (full)
         return archive_error(error, ARCHIVE_REFUSED,

@@ -1,5 +1,6 @@
 #include "features/backup/archive/replay.h"
 
+#include "base/date.h"
 #include "features/backup/archive/data_object.h"
 #include "features/backup/archive/index.h"
 #include "features/backup/archive/prefetch.h"
@@ -692,7 +693,7 @@ static bool avoid_damage(struct replay_options *next, int64_t intact_ms)
 bool replay_run(const struct replay_options *options, struct replay_result *result)
 {
     struct replay_options next = *options;
-    char damage[REPLAY_ERROR_MAX] = "", time[ARCHIVE_TIME_MAX];
+    char damage[REPLAY_ERROR_MAX] = "", time[DATE_SIZE];
     int64_t intact_ms;
     if (!next.full && next.catalog) next.full = plan_choose_full(next.catalog, next.to_ms, 0);
     while (!attempt(&next, result, &intact_ms)) {
@@ -701,7 +702,7 @@ bool replay_run(const struct replay_options *options, struct replay_result *resu
             if (intact_ms > 0 && plan_choose_full(next.catalog, intact_ms, 0))
                 (void)snprintf(result->error + size, REPLAY_ERROR_MAX - size,
                                "; the last restore point before the damage is %s",
-                               archive_time_text(intact_ms, time));
+                               date_format(intact_ms, DATE_EXACT, time));
             return false;
         }
         if (!damage[0]) memcpy(damage, result->error, sizeof damage);

@@ -1,5 +1,6 @@
 #include "features/backup/cli/backup_args.h"
 
+#include "base/date.h"
 #include "features/backup/archive/replay.h"
 #include "object_store/target.h"
 #include "base/mem.h"
@@ -210,24 +211,15 @@ bool backup_time_parse(const char *text, int64_t now_ms, int64_t *ms)
     return parse_date(text, ms) || parse_unix_time(text, ms) || parse_ago(text, now_ms, ms);
 }
 
-const char *backup_time_format(int64_t ms, char out[BACKUP_TIME_SIZE])
-{
-    struct tm t = {0};
-    gmtime_r(&(time_t){ms / 1000}, &t);
-    size_t size = strftime(out, BACKUP_TIME_SIZE, "%Y-%m-%dT%H:%M:%S", &t);
-    snprintf(out + size, BACKUP_TIME_SIZE - size, ".%03dZ", (int)(ms % 1000));
-    return out;
-}
-
 static int check_restorable(const struct catalog_range *ranges, uint32_t count, int64_t ms)
 {
-    char wanted[BACKUP_TIME_SIZE], before[BACKUP_TIME_SIZE], after[BACKUP_TIME_SIZE];
+    char wanted[DATE_SIZE], before[DATE_SIZE], after[DATE_SIZE];
     uint32_t next = 0;
     while (next < count && ranges[next].to_ms < ms) next++;
     if (next < count && ranges[next].from_ms <= ms) return EXIT_DONE;
-    backup_time_format(ms, wanted);
-    if (next > 0) backup_time_format(ranges[next - 1].to_ms, before);
-    if (next < count) backup_time_format(ranges[next].from_ms, after);
+    date_format(ms, DATE_EXACT, wanted);
+    if (next > 0) date_format(ranges[next - 1].to_ms, DATE_EXACT, before);
+    if (next < count) date_format(ranges[next].from_ms, DATE_EXACT, after);
     if (next == 0)
         return cli_fail("cannot restore to %s: the oldest restore point is %s", wanted, after);
     if (next == count)
@@ -255,10 +247,10 @@ int backup_restore_point(const char *command, const struct catalog *catalog, con
 
 void backup_warn_of_damage(const struct replay_result *result, int64_t wanted_ms)
 {
-    char time[BACKUP_TIME_SIZE];
+    char time[DATE_SIZE];
     if (result->to_ms < wanted_ms)
         fprintf(stderr, "warning: %s, so the writes after %s are lost\n", result->damage,
-                backup_time_format(result->to_ms, time));
+                date_format(result->to_ms, DATE_EXACT, time));
     else if (result->damage[0])
         fprintf(stderr, "warning: %s; an older full backup was used instead, and nothing is lost\n",
                 result->damage);

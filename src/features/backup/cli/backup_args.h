@@ -66,7 +66,6 @@ int backup_source_load(struct backup_source *source, uint64_t cluster);
 
 /* ---- times ---- */
 
-#define BACKUP_TIME_SIZE 40
 /* The sentence for --help that describes the forms of a time. */
 #define BACKUP_TIME_HELP                                                                           \
     "TIME is a date and time with a zone (2026-03-01T14:30:00Z, '2026-03-01 15:30:00.250 "         \
@@ -75,8 +74,6 @@ int backup_source_load(struct backup_source *source, uint64_t cluster);
 /* Parses a time in one of the forms of BACKUP_TIME_HELP into Unix milliseconds. A time without a
  * zone is rejected, because a wrong guess would restore the wrong data. Prints nothing. */
 bool backup_time_parse(const char *text, int64_t now_ms, int64_t *ms);
-/* Formats Unix milliseconds as 2026-03-01T14:30:00.250Z, and returns `out`. */
-const char *backup_time_format(int64_t ms, char out[BACKUP_TIME_SIZE]);
 
 /* Sets *ms to the restore point that `to`, the value of --to, names. NULL and "latest" name the
  * newest one. Returns an exit status. If the time is not restorable, the error names the nearest

@@ -1,5 +1,6 @@
 /* `synod backup create`: requests a full backup from a running cluster, and waits for it. */
 #include "features/backup/cli/backup_cmd.h"
+#include "base/date.h"
 #include "cli/clock.h"
 #include "cli/progress.h"
 #include "cli/request.h"
@@ -97,7 +98,7 @@ static int wait_for_backup(struct creation *c, uint64_t timeout_s)
 int backup_create(const struct backup_request *q)
 {
     struct creation c = {0};
-    char time[BACKUP_TIME_SIZE];
+    char time[DATE_SIZE];
     if (!retry_client_open(&c.client, q->at)) return EXIT_FAILED;
     c.client.report = report;
     c.client.ctx = &c;
@@ -113,6 +114,6 @@ int backup_create(const struct backup_request *q)
     progress_update(&c.bar, 1, 1, "%s", "done");
     progress_end(&c.bar, true);
     printf("The full backup is complete (backup id %s). The newest restore point is %s.\n",
-           c.status.cluster_id, backup_time_format(c.status.last_point_ms, time));
+           c.status.cluster_id, date_format(c.status.last_point_ms, DATE_EXACT, time));
     return EXIT_DONE;
 }

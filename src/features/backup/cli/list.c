@@ -1,5 +1,6 @@
 /* `synod backup list`: shows the restorable times and the full backups of each cluster. */
 #include "base/mem.h"
+#include "base/date.h"
 #include "features/backup/cli/backup_cmd.h"
 
 #include <inttypes.h>
@@ -10,32 +11,32 @@
 
 static void print_ranges(const struct catalog *c)
 {
-    char from[BACKUP_TIME_SIZE], to[BACKUP_TIME_SIZE];
+    char from[DATE_SIZE], to[DATE_SIZE];
     uint32_t count;
     struct catalog_range *ranges = catalog_ranges(c, &count);
     for (uint32_t i = 0; i < count; i++)
         printf("  %s from %s to %s\n", i ? "and, after a gap," : "Restorable",
-               backup_time_format(ranges[i].from_ms, from),
-               backup_time_format(ranges[i].to_ms, to));
+               date_format(ranges[i].from_ms, DATE_EXACT, from),
+               date_format(ranges[i].to_ms, DATE_EXACT, to));
     if (!count) puts("  No restore point, because no full backup has been completed.");
     mem_free(ranges);
 }
 
 static void print_full(const struct catalog_full *f)
 {
-    char id[24], began[BACKUP_TIME_SIZE], from[BACKUP_TIME_SIZE], rows[24];
+    char id[24], began[DATE_SIZE], from[DATE_SIZE], rows[24];
     char base[BACKUP_BYTES_SIZE], log[BACKUP_BYTES_SIZE];
     snprintf(id, sizeof id, "%" PRIu64, f->id);
     snprintf(rows, sizeof rows, "%" PRIu64, f->base_rows);
-    printf(ROW, id, backup_time_format(f->began_ms, began),
-           full_is_restorable(f) ? backup_time_format(f->from_ms, from) : "not restorable", rows,
+    printf(ROW, id, date_format(f->began_ms, DATE_EXACT, began),
+           full_is_restorable(f) ? date_format(f->from_ms, DATE_EXACT, from) : "not restorable", rows,
            backup_bytes_format(f->base_bytes, base), backup_bytes_format(f->log_bytes, log),
            f->encrypted ? "yes" : "no");
 }
 
 static void print_cluster(const struct catalog *c)
 {
-    char began[BACKUP_TIME_SIZE];
+    char began[DATE_SIZE];
     struct catalog_status status = catalog_status(c);
     uint32_t count;
     const struct catalog_full *fulls = catalog_fulls(c, &count);
@@ -46,7 +47,7 @@ static void print_cluster(const struct catalog *c)
     for (uint32_t i = 0; i < count; i++) print_full(&fulls[i]);
     if (status.pending_full)
         printf("  %8" PRIu64 "  %-24s  incomplete: %u %% of the slots\n", status.pending_full,
-               backup_time_format(status.pending_began_ms, began),
+               date_format(status.pending_began_ms, DATE_EXACT, began),
                status.pending_slots * 100 / ARCHIVE_SLOTS);
     if (status.damaged)
         puts("\n  Some index objects are missing or damaged; `synod backup verify` names them.");

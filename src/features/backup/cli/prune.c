@@ -2,6 +2,7 @@
  * remaining restore point needs. If it is interrupted, the next prune deletes the rest.
  * `synod backup resolve` allows pruning again after a dispute. */
 #include "features/backup/archive/dispute.h"
+#include "base/date.h"
 #include "features/backup/cli/backup_cmd.h"
 #include "cli/clock.h"
 #include "cli/progress.h"
@@ -13,20 +14,20 @@
 /* Prints the full backups that the retention does not keep, and returns their size with the log. */
 static uint64_t show_expired(const struct catalog *c, struct retention retention, bool dry_run)
 {
-    char began[BACKUP_TIME_SIZE], size[BACKUP_BYTES_SIZE];
+    char began[DATE_SIZE], size[BACKUP_BYTES_SIZE];
     uint32_t count, expired = catalog_expired_fulls(c, retention);
     const struct catalog_full *fulls = catalog_fulls(c, &count);
     uint64_t bytes = 0;
     for (const struct catalog_full *f = fulls; f < fulls + expired; f++) {
         printf("%s full backup %" PRIu64 " of %s (%s with its log).\n",
-               dry_run ? "Would prune" : "Pruning", f->id, backup_time_format(f->began_ms, began),
+               dry_run ? "Would prune" : "Pruning", f->id, date_format(f->began_ms, DATE_EXACT, began),
                backup_bytes_format(f->base_bytes + f->log_bytes, size));
         bytes += f->base_bytes + f->log_bytes;
     }
     if (!expired) puts("No full backup has expired.");
     if (catalog_status(c).restorable_ms && full_is_restorable(&fulls[expired]))
         printf("The oldest restore point that is kept is %s.\n",
-               backup_time_format(fulls[expired].from_ms, began));
+               date_format(fulls[expired].from_ms, DATE_EXACT, began));
     fflush(stdout);
     return bytes;
 }

@@ -2,6 +2,7 @@
  * (docs/how-to/recover.md). It needs no running node. With --at, it copies
  * keys into a running cluster instead (partial.h). */
 #include "features/backup/archive/clock_shift.h"
+#include "base/date.h"
 #include "features/backup/archive/dispute.h"
 #include "features/backup/archive/replay.h"
 #include "features/backup/archive/sizes.h"
@@ -184,7 +185,7 @@ static int restore_directory(const struct restore_args *args, struct backup_sour
                              int64_t to_ms)
 {
     struct restore r = {.args = args, .source = source, .to_ms = to_ms};
-    char time[BACKUP_TIME_SIZE];
+    char time[DATE_SIZE];
     uint64_t began_ms = clock_ms();
     bool good = restore_dir_check_free(args->dir, r.error, sizeof r.error) && plan_layout(&r) &&
                 open_directory(&r) && write_rows(&r);
@@ -198,7 +199,7 @@ static int restore_directory(const struct restore_args *args, struct backup_sour
     printf("restored %" PRIu64 " keys, %.1f MB, from backup %016" PRIx64 " to %s in %.1f s\n"
            "fingerprint %016" PRIx64 "; it must be the same on all initial nodes\n",
            r.summary.keys, (double)r.summary.live_bytes / 1e6, source->archive.cluster,
-           backup_time_format(r.to_ms, time), (double)(clock_ms() - began_ms) / 1000,
+           date_format(r.to_ms, DATE_EXACT, time), (double)(clock_ms() - began_ms) / 1000,
            r.summary.fingerprint);
     if (args->standby)
         puts("the new cluster is a standby; all its nodes need access to this backup target");
@@ -225,7 +226,7 @@ static int check_clock(const struct restore_args *a, const struct catalog *catal
 {
     struct clock_shift shift;
     struct object_error error;
-    char wanted[BACKUP_TIME_SIZE], other[BACKUP_TIME_SIZE], remedy[160];
+    char wanted[DATE_SIZE], other[DATE_SIZE], remedy[160];
     if (a->force || !a->to || strcmp(a->to, "latest") == 0) return EXIT_DONE;
     enum archive_result result = clock_shift_find(catalog, to_ms, clock_wall_ms(), &shift, &error);
     if (result == ARCHIVE_END) return EXIT_DONE;
@@ -234,19 +235,19 @@ static int check_clock(const struct restore_args *a, const struct catalog *catal
         return cli_fail("cannot restore to %s: the cluster's clocks were not set, so the restore "
                         "point with this time may hold newer data; choose a time before the "
                         "cluster was started with such clocks, or add --force",
-                        backup_time_format(to_ms, wanted));
+                        date_format(to_ms, DATE_EXACT, wanted));
     int64_t point_ms = to_ms <= clock_wall_ms() ? clock_shift_point_ms(&shift, to_ms) : 0;
     if (point_ms)
         snprintf(remedy, sizeof remedy, "for the data of about that moment, use --to %s --force",
-                 backup_time_format(point_ms, other));
+                 date_format(point_ms, DATE_EXACT, other));
     else if (shift.trusted_ms)
         snprintf(remedy, sizeof remedy, "choose %s or earlier, or add --force",
-                 backup_time_format(shift.trusted_ms, other));
+                 date_format(shift.trusted_ms, DATE_EXACT, other));
     else
         snprintf(remedy, sizeof remedy, "use --to latest, or add --force");
     return cli_fail("cannot restore to %s: the cluster's clocks were ahead, so the restore point "
                     "with this time may hold older data; %s",
-                    backup_time_format(to_ms, wanted), remedy);
+                    date_format(to_ms, DATE_EXACT, wanted), remedy);
 }
 
 static int parse_arguments(struct restore_args *a, int argc, char **argv)
@@ -318,7 +319,7 @@ static void return_freed_memory_at_once(void)
 static int check_newest(const struct restore_args *args, const struct catalog *catalog)
 {
     struct object_error error;
-    char time[BACKUP_TIME_SIZE];
+    char time[DATE_SIZE];
     int64_t newest_ms = catalog_status(catalog).restorable_ms;
     if (dispute_check(catalog_archive(catalog), &error) == ARCHIVE_REFUSED)
         fputs("warning: two clusters have tried to continue this backup, so its later restore "
@@ -328,7 +329,7 @@ static int check_newest(const struct restore_args *args, const struct catalog *c
         wants_newest(args) ? catalog_check_newest(catalog, &error) : ARCHIVE_OK;
     if (result == ARCHIVE_OK) return EXIT_DONE;
     if (result != ARCHIVE_DAMAGED || !newest_ms) return cli_fail("%s", error.text);
-    backup_time_format(newest_ms, time);
+    date_format(newest_ms, DATE_EXACT, time);
     if (!args->force)
         return cli_fail("%s, so the writes after %s may be lost; run `synod backup verify`, and "
                         "add --force to restore that time",

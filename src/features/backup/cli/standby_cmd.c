@@ -1,6 +1,7 @@
 /* `synod standby` (docs/how-to/standby.md). The logic of a promotion is in
  * features/backup/standby/promotion_client.h. */
 #include "features/backup/standby/promotion_client.h"
+#include "base/date.h"
 #include "features/backup/cli/backup_args.h"
 #include "cli/clock.h"
 #include "cli/commands.h"
@@ -43,7 +44,7 @@ static const char outdated[] =
 
 static int show_status(const struct standby_args *a)
 {
-    char time[BACKUP_TIME_SIZE], summary[PROMOTION_TEXT_MAX];
+    char time[DATE_SIZE], summary[PROMOTION_TEXT_MAX];
     struct promotion_status s;
     struct client *c = admin_connect(a->at);
     const struct client_reply *r = c ? admin_call(c, "SYNOD STANDBY STATUS") : NULL;
@@ -56,7 +57,7 @@ static int show_status(const struct standby_args *a)
         info_text_copy(r->text, "standby_summary", summary, sizeof summary);
         printf("role: %s\n%s\n", s.role, is_down ? outdated : summary);
         if (s.point_ms && strcmp(s.role, "standby") == 0)
-            printf("It has the primary's writes up to %s.\n", backup_time_format(s.point_ms, time));
+            printf("It has the primary's writes up to %s.\n", date_format(s.point_ms, DATE_EXACT, time));
         if (is_down && *s.error) printf("Last error: %s\n", s.error);
     }
     client_free(c);
@@ -114,11 +115,11 @@ static int run(struct promotion *p, struct retry_client side[2], uint64_t timeou
 static void report_forced(const struct promotion *p)
 {
     const struct promotion_status *s = &p->status[PROMOTION_STANDBY];
-    char time[BACKUP_TIME_SIZE];
+    char time[DATE_SIZE];
     printf("This cluster is the primary now.");
     if (p->point_ms)
         printf(" It has the writes up to %s, and none of the\nother cluster's later ones.",
-               backup_time_format(p->point_ms, time));
+               date_format(p->point_ms, DATE_EXACT, time));
     putchar('\n');
     fflush(stdout);
     if (p->lost_steps)

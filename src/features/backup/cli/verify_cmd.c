@@ -1,6 +1,7 @@
 /* `synod backup verify`: checks every object of an archive, and then rehearses a restore from each
  * full backup. */
 #include "features/backup/archive/replay.h"
+#include "base/date.h"
 #include "features/backup/archive/verify.h"
 #include "features/backup/cli/backup_cmd.h"
 #include "cli/scratch_dir.h"
@@ -76,7 +77,7 @@ static uint32_t rehearse_restores(const struct catalog *c, bool shallow)
     const struct catalog_full *fulls = catalog_fulls(c, &count);
     for (uint32_t i = 0; i < count; i++) {
         if (!full_is_restorable(&fulls[i])) continue;
-        char time[BACKUP_TIME_SIZE];
+        char time[DATE_SIZE];
         struct progress_bar bar;
         struct replay_result result;
         struct replay_options options = {.catalog = c,
@@ -91,7 +92,7 @@ static uint32_t rehearse_restores(const struct catalog *c, bool shallow)
             shallow ? replay_run(&options, &result) : replay_to_scratch(options, &result);
         progress_end(&bar, false);
         printf("Full backup %" PRIu64 " %s be restored to %s%s%s.\n", fulls[i].id,
-               restored ? "can" : "cannot", backup_time_format(options.to_ms, time),
+               restored ? "can" : "cannot", date_format(options.to_ms, DATE_EXACT, time),
                restored ? "" : ": ", restored ? "" : result.error);
         failed += !restored;
     }

@@ -1,5 +1,6 @@
 #include "features/backup/standby/log_reader.h"
 
+#include "base/date.h"
 #include "features/backup/archive/data_object.h"
 #include "features/backup/archive/index.h"
 #include "features/backup/archive/prefetch.h"
@@ -406,11 +407,11 @@ static enum archive_result read_indexes(struct log_reader *r, struct object_erro
 
 static enum archive_result report_gap(const struct log_reader *r, struct object_error *error)
 {
-    char time[ARCHIVE_TIME_MAX];
+    char time[DATE_SIZE];
     return archive_error(error, ARCHIVE_DAMAGED,
                          "the backup lacks the log after %s, because %.200s; the standby reloads "
                          "the primary's next full backup, so run `synod backup create` there",
-                         archive_time_text(complete_ms(r), time),
+                         date_format(complete_ms(r), DATE_EXACT, time),
                          r->damage.text[0] ? r->damage.text : "it has a gap or was pruned");
 }
 

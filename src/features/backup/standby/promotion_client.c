@@ -1,4 +1,5 @@
 #include "features/backup/standby/promotion_client.h"
+#include "base/date.h"
 #include "redis/protocol/failure.h"
 
 #include "features/backup/archive/index.h"
@@ -251,17 +252,17 @@ static void decide_planned(struct promotion *p, const struct promotion_status *s
 
 static void report_refusal(struct promotion *p, const struct promotion_status *s)
 {
-    char newest[ARCHIVE_TIME_MAX], own[ARCHIVE_TIME_MAX],
+    char newest[DATE_SIZE], own[DATE_SIZE],
         loss[200] = "this standby's data is incomplete";
     if (s->point_ms)
         (void)snprintf(loss, sizeof loss,
                        "this standby has stopped at %s, and the backup may have later writes",
-                       archive_time_text(s->point_ms, own));
+                       date_format(s->point_ms, DATE_EXACT, own));
     if (s->point_ms && s->refused_ms > s->point_ms)
         (void)snprintf(loss, sizeof loss,
                        "the backup has the writes up to %s, but this standby only those up to %s",
-                       archive_time_text(s->refused_ms, newest),
-                       archive_time_text(s->point_ms, own));
+                       date_format(s->refused_ms, DATE_EXACT, newest),
+                       date_format(s->point_ms, DATE_EXACT, own));
     end_round(p, FAIL,
               "%s; wait until it has reloaded the backup, restore that with `synod restore`, or "
               "add --accept-loss%s%s",

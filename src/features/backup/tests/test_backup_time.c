@@ -1,6 +1,7 @@
 /* The times that `synod restore --to` accepts. */
 #include "test.h"
 
+#include "base/date.h"
 #include "features/backup/cli/backup_args.h"
 
 #define NOW_MS INT64_C(1772375400000) /* 2026-03-01T14:30:00Z */
@@ -62,8 +63,8 @@ TEST(ambiguous_and_impossible_times_are_rejected)
 
 TEST(a_printed_time_can_be_given_back)
 {
-    char text[BACKUP_TIME_SIZE];
-    assert_string_equal(backup_time_format(NOW_MS + 7, text), "2026-03-01T14:30:00.007Z");
+    char text[DATE_SIZE];
+    assert_string_equal(date_format(NOW_MS + 7, DATE_EXACT, text), "2026-03-01T14:30:00.007Z");
     for (int64_t ms = NOW_MS; ms < 2 * NOW_MS; ms += INT64_C(1234567891))
-        expect_time(backup_time_format(ms, text), ms);
+        expect_time(date_format(ms, DATE_EXACT, text), ms);
 }

@@ -1,19 +1,11 @@
 /* Formats the replies of JOB STATUS, JOB LIST and JOB HISTORY as text and as JSON. */
 #include "features/jobs/cli/job_print.h"
 
+#include "base/date.h"
 #include "features/jobs/cli/job_result.h"
 
 #include <jansson.h>
 #include <string.h>
-#include <time.h>
-
-static const char *time_text(int64_t ms, char out[32])
-{
-    time_t at = (time_t)(ms / 1000);
-    struct tm parts;
-    if (!localtime_r(&at, &parts) || !strftime(out, 32, "%Y-%m-%d %H:%M:%S", &parts)) return "?";
-    return out;
-}
 
 /* Escapes the text, because job names and errors may contain arbitrary bytes. */
 static void put(FILE *out, const char *text)
@@ -33,12 +25,12 @@ static void put_named(FILE *out, const char *name, const char *text)
 
 void job_print(const struct job_view *v, FILE *out)
 {
-    char when[32];
+    char when[DATE_SIZE];
     put_named(out, "name", v->name);
     put_named(out, "id", v->id);
     put_named(out, "state", v->state);
     put_named(out, "error", v->error);
-    fprintf(out, "%-10s %s, took %.1f s\n", "submitted", time_text(v->submitted_ms, when),
+    fprintf(out, "%-10s %s, took %.1f s\n", "submitted", date_format(v->submitted_ms, DATE_LOCAL, when),
             (double)v->spent_ms / 1000);
     fprintf(out, "%-10s %lld of %lld maps, %lld of %lld reduces; %lld running, %lld failed\n",
             "tasks", (long long)v->maps_done, (long long)v->maps, (long long)v->reduces_done,
@@ -53,7 +45,7 @@ void job_print(const struct job_view *v, FILE *out)
 bool job_print_list(const struct client_reply *list, FILE *out)
 {
     struct job_view v;
-    char when[32];
+    char when[DATE_SIZE];
     if (list->type != CLIENT_ARRAY) return false;
     if (list->count == 0) fputs("(none)\n", out);
     for (size_t i = 0; i < list->count; i++) {
@@ -65,7 +57,7 @@ bool job_print_list(const struct client_reply *list, FILE *out)
         snprintf(maps, sizeof maps, "%lld/%lld", (long long)v.maps_done, (long long)v.maps);
         snprintf(reduces, sizeof reduces, "%lld/%lld", (long long)v.reduces_done,
                  (long long)v.reduces);
-        fprintf(out, "%-10s  %-19s  %8.1f  %11s  %11s  ", v.state, time_text(v.submitted_ms, when),
+        fprintf(out, "%-10s  %-19s  %8.1f  %11s  %11s  ", v.state, date_format(v.submitted_ms, DATE_LOCAL, when),
                 (double)v.spent_ms / 1000, maps, reduces);
         put(out, v.name);
         if (v.error[0]) {
