@@ -77,6 +77,7 @@ lzf = dependency('liblzf')
 zstd = dependency('libzstd')
 crypto = dependency('libcrypto')
 ssl = dependency('libssl', version: '>= 3.0')
+utf8proc = dependency('libutf8proc').partial_dependency(link_args: true, links: true)
 pcre2 = dependency('libpcre2-8')
 libm = cc.find_library('m')
 

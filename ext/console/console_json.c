@@ -1,5 +1,6 @@
 /* Converts between the JSON of the console's endpoint and RESP (docs/reference/http.md). */
 #include "ext/console/console.h"
+#include "json/json.h"
 #include "base/array.h"
 #include "redis/protocol/reply_parse.h"
 
@@ -105,27 +106,13 @@ bool console_is_poll(const json_t *commands)
 
 /* ---- replies ---- */
 
-/* Returns the size of the well-formed UTF-8 sequence of at least two bytes at `at` (RFC 3629,
- * section 4), or 0. */
-static size_t utf8_sequence_size(const uint8_t *at, size_t left)
-{
-    size_t size = at[0] >= 0xf0 ? 4 : at[0] >= 0xe0 ? 3 : 2;
-    uint8_t lowest = at[0] == 0xe0 ? 0xa0 : at[0] == 0xf0 ? 0x90 : 0x80;
-    uint8_t highest = at[0] == 0xed ? 0x9f : at[0] == 0xf4 ? 0x8f : 0xbf;
-    if (at[0] < 0xc2 || at[0] > 0xf4 || size > left || at[1] < lowest || at[1] > highest) return 0;
-    for (size_t i = 2; i < size; i++)
-        if ((at[i] & 0xc0) != 0x80) return 0;
-    return size;
-}
-
 /* Returns the size of `s` as a JSON string, or 0 if it is not valid UTF-8. */
 static size_t quoted_size(struct bytes s)
 {
     size_t size = s.size + 2;
-    for (size_t i = 0, step; i < s.size; i += step) {
+    if (jv_utf8_prefix(s) < s.size) return 0;
+    for (size_t i = 0; i < s.size; i++) {
         uint8_t c = s.data[i];
-        step = c < 0x80 ? 1 : utf8_sequence_size(s.data + i, s.size - i);
-        if (!step) return 0;
         size += c < ' ' ? (c == '\n' || c == '\r' ? 1 : 5) : c == '"' || c == '\\';
     }
     return size;

@@ -1,4 +1,4 @@
-search_libraries = [dependency('libutf8proc').partial_dependency(link_args: true, links: true), cc.find_library('stemmer')]
+search_libraries = [utf8proc, cc.find_library('stemmer')]
 
 # The commands are pure functions over a view, and do not depend on the node.
 search_lib = static_library('synod_search',

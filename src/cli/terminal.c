@@ -1,22 +1,13 @@
 #include "cli/terminal.h"
 
-#include <stdint.h>
 #include <string.h>
+#include <utf8proc.h>
 
-/* Returns the size of the printable UTF-8 character at `at`, or 0 if there is none. Terminals also
- * obey the controls U+0080 to U+009F, and some decode overlong forms. */
-static size_t printable_size(const uint8_t *at)
+size_t terminal_printable_size(struct bytes text)
 {
-    static const uint32_t lowest[] = {[2] = 0xa0, [3] = 0x800, [4] = 0x10000};
-    if (*at < 0x80) return *at >= ' ' && *at != 0x7f;
-    if (*at < 0xc0 || *at > 0xf4) return 0;
-    size_t size = *at < 0xe0 ? 2 : *at < 0xf0 ? 3 : 4;
-    uint32_t code = *at & (0x7fu >> size);
-    for (size_t i = 1; i < size; i++) {
-        if ((at[i] & 0xc0) != 0x80) return 0;
-        code = code << 6 | (at[i] & 0x3f);
-    }
-    return code >= lowest[size] ? size : 0;
+    utf8proc_int32_t code;
+    utf8proc_ssize_t size = utf8proc_iterate(text.data, (utf8proc_ssize_t)text.size, &code);
+    return size > 0 && utf8proc_category(code) != UTF8PROC_CATEGORY_CC ? (size_t)size : 0;
 }
 
 /* A password may contain '/' and '@', so the credentials end at the last '@' of the word. */
@@ -33,7 +24,7 @@ static void clean(char *text, const char *kept)
 {
     hide_credentials(text);
     while (*text) {
-        size_t size = printable_size((const uint8_t *)text);
+        size_t size = terminal_printable_size(bytes_of(text, strnlen(text, 4)));
         if (!size && !strchr(kept, *text)) *text = '?';
         text += size ? size : 1;
     }

@@ -4,6 +4,10 @@
 #ifndef SYNOD_CLI_TERMINAL_H
 #define SYNOD_CLI_TERMINAL_H
 
+#include "base/bytes.h"
+
+/* Returns the size of the printable UTF-8 character that starts `text`, or 0 if there is none. */
+size_t terminal_printable_size(struct bytes text);
 /* Replaces control characters, and bytes that are not UTF-8, with '?'. Replaces the credentials in
  * a URL with '*'. */
 void terminal_clean_line(char *text);

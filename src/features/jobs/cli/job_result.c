@@ -1,5 +1,6 @@
 /* Formats a job's result rows as a table or as JSON. */
 #include "features/jobs/cli/job_result.h"
+#include "cli/terminal.h"
 
 #include <jansson.h>
 
@@ -28,44 +29,7 @@ static struct bytes cell_of(const struct client_reply *row, size_t column)
     return row->items[column].text;
 }
 
-/* ---- UTF-8 ---- */
-
-/* Decodes the UTF-8 sequence at the front of `in` (RFC 3629). Returns its length, or 0 if it is
- * invalid. */
-static size_t utf8_next(struct bytes in, uint32_t *code)
-{
-    static const uint32_t lowest[] = {0, 0, 0x80, 0x800, 0x10000};
-    uint8_t first = in.data[0];
-    size_t size = first < 0x80       ? 1
-                  : first >> 5 == 6  ? 2
-                  : first >> 4 == 14 ? 3
-                  : first >> 3 == 30 ? 4
-                                     : 0;
-    if (size == 0 || size > in.size) return 0;
-    *code = size == 1 ? first : first & (0x7f >> size);
-    for (size_t i = 1; i < size; i++) {
-        if (in.data[i] >> 6 != 2) return 0;
-        *code = *code << 6 | (in.data[i] & 0x3f);
-    }
-    if (*code < lowest[size] || *code > 0x10ffff || (*code >= 0xd800 && *code < 0xe000)) return 0;
-    return size;
-}
-
-static bool is_utf8(struct bytes in)
-{
-    uint32_t code;
-    while (in.size) {
-        size_t size = utf8_next(in, &code);
-        if (!size) return false;
-        in = bytes_of(in.data + size, in.size - size);
-    }
-    return true;
-}
-
-static bool is_shown(uint32_t code)
-{
-    return code >= 0x20 && !(code >= 0x7f && code < 0xa0);
-}
+/* ---- text ---- */
 
 /* Appends at most columns_max columns of escaped text, and sets *truncated if more remains. Returns
  * the number of columns appended. */
@@ -74,9 +38,8 @@ static size_t put_text(struct bytes in, size_t columns_max, struct buf *out, boo
     size_t columns = 0;
     *truncated = false;
     while (in.size) {
-        uint32_t code = 0;
-        size_t size = utf8_next(in, &code);
-        bool plain = size && is_shown(code);
+        size_t size = terminal_printable_size(in);
+        bool plain = size;
         size_t wide = plain ? 1 : 4, taken = plain ? size : 1;
         if (columns + wide > columns_max) {
             *truncated = true;
@@ -194,7 +157,8 @@ static void put_table_end(size_t rows, size_t rows_max, bool more, struct bytes 
 json_t *job_result_json_text(struct bytes text)
 {
     static const char digits[] = "0123456789abcdef";
-    if (is_utf8(text)) return json_stringn(text.size ? (const char *)text.data : "", text.size);
+    json_t *valid = json_stringn(text.size ? (const char *)text.data : "", text.size);
+    if (valid) return valid;
     SCOPED_BUF hex = {0};
     for (size_t i = 0; i < text.size; i++) {
         buf_u8(&hex, (uint8_t)digits[text.data[i] >> 4]);
