@@ -91,8 +91,8 @@ static void print_period(const struct entry *e)
 static void print_event(const struct entry *e)
 {
     char time[DATE_SIZE];
-    printf("  %s  node %-2lld %-7s  %s\n", date_format(e->time_ms, DATE_UTC, time), (long long)e->node,
-           text(e->item, "kind"), text(e->item, "text"));
+    printf("  %s  node %-2lld %-7s  %s\n", date_format(e->time_ms, DATE_UTC, time),
+           (long long)e->node, text(e->item, "kind"), text(e->item, "text"));
 }
 
 /* Prints the arrays `list` of all reports, merged in the order of their member `time`. */
@@ -136,7 +136,8 @@ static void print_errors(const json_t *reports)
             }
             printf("  node %-2lld %-12s %9lld  between %s and %s\n",
                    (long long)number(report, "node"), code, (long long)total,
-                   date_format(first_ms, DATE_UTC, first), date_format(last_ms + step_ms, DATE_UTC, last));
+                   date_format(first_ms, DATE_UTC, first),
+                   date_format(last_ms + step_ms, DATE_UTC, last));
             any = true;
         }
     }
@@ -162,7 +163,8 @@ static void print_metrics(const json_t *report)
         double ms = value_at(s, "covered_ms", i), errors = 0;
         const char *code;
         json_t *counts;
-        date_format(number(report, "from_ms") + (int64_t)i * number(report, "step_ms"), DATE_UTC, time);
+        date_format(number(report, "from_ms") + (int64_t)i * number(report, "step_ms"), DATE_UTC,
+                    time);
         if (ms <= 0) {
             if (began) printf("  %s %9s\n", time, "no data");
             continue;
@@ -199,7 +201,8 @@ static void print_limits(const struct history_args *a, const json_t *report)
 static void print_reports(const struct history_args *a, const json_t *reports)
 {
     char from[DATE_SIZE], to[DATE_SIZE];
-    printf("From %s to %s UTC\n", date_format(a->from_ms, DATE_UTC, from), date_format(a->to_ms, DATE_UTC, to));
+    printf("From %s to %s UTC\n", date_format(a->from_ms, DATE_UTC, from),
+           date_format(a->to_ms, DATE_UTC, to));
     for (size_t i = 0; i < json_array_size(reports); i++)
         print_limits(a, json_array_get(reports, i));
     if (a->metrics) {
@@ -238,7 +241,7 @@ static bool fetch_report(struct client *c, const struct history_args *a, int64_t
 
 static int run(const struct history_args *a)
 {
-    struct cluster_status status = {0};
+    json_t *status = NULL;
     struct client *c = admin_connect(a->at);
     if (!c || (!a->node && !admin_fetch_status(&c, a->at, &status))) {
         client_free(c);
@@ -246,10 +249,10 @@ static int run(const struct history_args *a)
     }
     json_t *reports = json_array();
     if (a->node) (void)fetch_report(c, a, (int64_t)a->node, reports);
-    for (const struct status_node *n = status.node; n && n < status.node + status.node_count; n++) {
-        if (!n->up)
-            cli_fail("node %lld is unreachable, so its history is missing", (long long)n->id);
-        else if (!fetch_report(c, a, n->id, reports))
+    STATUS_EACH (n, status, "nodes") {
+        if (!status_flag(n, "up"))
+            cli_fail("node %lld is unreachable, so its history is missing", status_number(n, "id"));
+        else if (!fetch_report(c, a, status_number(n, "id"), reports))
             break;
     }
     bool any = json_array_size(reports);
@@ -259,7 +262,7 @@ static int run(const struct history_args *a)
     }
     if (any && !a->json) print_reports(a, reports);
     json_decref(reports);
-    status_free(&status);
+    json_decref(status);
     client_free(c);
     return any ? EXIT_DONE : EXIT_FAILED;
 }

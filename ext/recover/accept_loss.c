@@ -14,7 +14,7 @@
 #define POLL_US     100000
 
 struct loss {
-    struct cluster_status status;
+    json_t *status;
     bool is_planned[SLOT_COUNT + 1], is_reported[SLOT_COUNT];
     uint64_t keys;
     int64_t needed_ms; /* An earlier restore point cannot supply any of the keys. */
@@ -119,9 +119,9 @@ static int visit_nodes(struct loss *l, bool applies, bool *is_damaged)
     memset(l->is_reported, 0, sizeof l->is_reported);
     for (l->progress_ms = clock_ms(); clock_ms() < l->progress_ms + PATIENCE_MS; usleep(POLL_US)) {
         bool is_busy = *is_damaged = false;
-        for (size_t i = 0; i < l->status.node_count; i++) {
-            if (!l->status.node[i].up) continue;
-            int status = visit_node(l, l->status.node[i].address, applies ? "APPLY" : "PLAN",
+        STATUS_EACH (n, l->status, "nodes") {
+            if (!status_flag(n, "up")) continue;
+            int status = visit_node(l, status_text(n, "address"), applies ? "APPLY" : "PLAN",
                                     &is_busy, is_damaged);
             if (status != EXIT_DONE) return status;
         }
@@ -155,10 +155,10 @@ static int check_backup(const struct loss *l, const char *at)
 static bool confirm(const struct loss *l, bool yes)
 {
     char line[16] = "";
-    for (size_t i = 0; i < l->status.node_count; i++)
-        if (!l->status.node[i].up && strcmp(l->status.node[i].state, "removed") != 0)
-            printf("Node %" PRId64 " is down. If it has these keys, start it instead.\n",
-                   l->status.node[i].id);
+    STATUS_EACH (n, l->status, "nodes")
+        if (!status_flag(n, "up") && !status_is(n, "status", "removed"))
+            printf("Node %lld is down. If it has these keys, start it instead.\n",
+                   status_number(n, "id"));
     if (yes) return true;
     printf("Type 'yes' to delete %" PRIu64 " keys for good: ", l->keys);
     fflush(stdout);
@@ -188,6 +188,6 @@ int accept_loss(const char *at, bool yes)
     if (status == EXIT_DONE && has_loss) status = visit_nodes(&l, true, &is_damaged);
     if (status == EXIT_DONE && has_loss)
         printf("Gave up %" PRIu64 " keys. The damaged files are gone.\n", l.keys);
-    status_free(&l.status);
+    json_decref(l.status);
     return status;
 }

@@ -184,14 +184,15 @@ static int serve_node(struct repair *r, const char *address, int64_t *waiting)
     return status;
 }
 
-static int serve_nodes(struct repair *r, const struct cluster_status *o)
+static int serve_nodes(struct repair *r, const json_t *o)
 {
     char time[DATE_SIZE];
     r->progress_ms = clock_ms();
     for (int64_t waiting = 1; waiting; usleep(POLL_US)) {
         waiting = 0;
-        for (size_t i = 0; i < o->node_count; i++) {
-            int status = o->node[i].up ? serve_node(r, o->node[i].address, &waiting) : EXIT_DONE;
+        STATUS_EACH (n, o, "nodes") {
+            int status = status_flag(n, "up") ? serve_node(r, status_text(n, "address"), &waiting)
+                                              : EXIT_DONE;
             if (status != EXIT_DONE) return status;
         }
         if (waiting && clock_ms() > r->progress_ms + PATIENCE_MS)
@@ -199,10 +200,10 @@ static int serve_nodes(struct repair *r, const struct cluster_status *o)
                             "waits for another replica, so start the nodes that are down, or "
                             "remove them, and check `synod doctor`");
     }
-    for (size_t i = 0; i < o->node_count; i++)
-        if (!o->node[i].up && strcmp(o->node[i].state, "removed") != 0)
-            printf("Node %" PRId64 " is down and was not checked; repeat this after it returns.\n",
-                   o->node[i].id);
+    STATUS_EACH (n, o, "nodes")
+        if (!status_flag(n, "up") && !status_is(n, "status", "removed"))
+            printf("Node %lld is down and was not checked; repeat this after it returns.\n",
+                   status_number(n, "id"));
     if (r->engine)
         printf("Repaired with %" PRIu64 " bytes from the restore point %s. No write was lost.\n",
                r->bytes, date_format(r->point_ms, DATE_EXACT, time));
@@ -233,7 +234,7 @@ static int find_backup_id(struct repair *r, struct client *c)
 
 static int cmd_repair(int argc, char **argv)
 {
-    static struct cluster_status o;
+    json_t *o = NULL;
     struct repair r = {0};
     bool accepts_loss = false, yes = false;
     const struct option options[] = {
@@ -253,8 +254,8 @@ static int cmd_repair(int argc, char **argv)
     status = c ? find_backup_id(&r, c) : EXIT_FAILED;
     if (status == EXIT_DONE && !admin_fetch_status(&c, r.at, &o)) status = EXIT_FAILED;
     client_free(c);
-    if (status == EXIT_DONE) status = serve_nodes(&r, &o);
-    status_free(&o);
+    if (status == EXIT_DONE) status = serve_nodes(&r, o);
+    json_decref(o);
     close_rows(&r);
     range_set_deinit(&r.slots);
     return status;

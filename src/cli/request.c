@@ -116,13 +116,13 @@ int admin_call_ok(struct client *c, const char *format, ...)
     return r->type == CLIENT_ERROR ? admin_report_error(r) : EXIT_DONE;
 }
 
-bool admin_fetch_status(struct client **c, const char *at, struct cluster_status *o)
+bool admin_fetch_status(struct client **c, const char *at, json_t **o)
 {
     char error[256] = "";
     uint64_t until = clock_ms() + RECONNECT_MS;
     for (;;) {
         if (!*c) *c = connect_quietly(at, error, sizeof error);
-        if (*c && status_fetch(o, *c, error, sizeof error)) return true;
+        if (*c && (*o = status_fetch(*c, error, sizeof error))) return true;
         client_free(*c);
         *c = NULL;
         if (clock_ms() > until) break;
@@ -196,15 +196,15 @@ int admin_wait_until_drained(struct client **c, const char *at, int64_t node)
     struct drain_progress e;
     drain_progress_begin(&e, "draining");
     for (;;) {
-        struct cluster_status o;
+        json_t *o = NULL;
         if (!admin_fetch_status(c, at, &o)) return EXIT_FAILED;
-        const struct status_node *n = status_find_node(&o, node);
-        size_t remaining = status_host_replica_count(&o, node);
-        bool draining = n && strcmp(n->state, "draining") == 0;
+        const json_t *n = status_find_node(o, node);
+        size_t remaining = status_host_replica_count(o, node);
+        bool draining = n && status_is(n, "status", "draining");
         bool early = clock_ms() < e.began_ms + GOSSIP_MS;
         char state[16] = "removed";
-        if (n) snprintf(state, sizeof state, "%s", n->state);
-        status_free(&o);
+        if (n) snprintf(state, sizeof state, "%s", status_text(n, "status"));
+        json_decref(o);
         drain_progress_show(&e, remaining);
         if (remaining == 0 || !(draining || early)) progress_end(&e.bar, true);
         if (remaining == 0) return EXIT_DONE;
@@ -218,10 +218,10 @@ int admin_wait_until_drained(struct client **c, const char *at, int64_t node)
 
 /* Returns true if the node is unreachable but the cluster map may still list it as alive, which
  * lasts for a few seconds after a crash. */
-static bool is_newly_unreachable(const struct cluster_status *o, int64_t node, uint64_t since_ms)
+static bool is_newly_unreachable(const json_t *o, int64_t node, uint64_t since_ms)
 {
-    const struct status_node *n = status_find_node(o, node);
-    return n && !n->up && clock_ms() < since_ms + FAILURE_DETECTION_MS;
+    const json_t *n = status_find_node(o, node);
+    return n && !status_flag(n, "up") && clock_ms() < since_ms + FAILURE_DETECTION_MS;
 }
 
 int admin_remove_node(struct client **c, const char *at, int64_t node)
@@ -229,12 +229,12 @@ int admin_remove_node(struct client **c, const char *at, int64_t node)
     struct drain_progress e;
     drain_progress_begin(&e, "rebuilding");
     for (;;) {
-        struct cluster_status o;
+        json_t *o = NULL;
         if (!admin_fetch_status(c, at, &o)) return EXIT_FAILED;
-        size_t remaining = status_is_failed_lane(&o, node) ? status_replica_count(&o, node)
-                                                           : status_host_replica_count(&o, node);
-        bool unreachable = is_newly_unreachable(&o, node, e.began_ms);
-        status_free(&o);
+        size_t remaining = status_is_failed_lane(o, node) ? status_replica_count(o, node)
+                                                          : status_host_replica_count(o, node);
+        bool unreachable = is_newly_unreachable(o, node, e.began_ms);
+        json_decref(o);
         const struct client_reply *r = client_call(*c, "SYNOD NODE REMOVE %lld", (long long)node);
         if (!r) return cli_fail("%s", client_error(*c));
         bool retry =

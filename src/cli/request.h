@@ -35,13 +35,13 @@ int admin_call_ok(struct client *c, const char *format, ...) __attribute__((form
 int admin_report_error(const struct client_reply *r);
 
 /* Fetches the status of the cluster's nodes and groups into *o, reconnecting for up to ten seconds
- * if the connection fails. Reconnecting replaces the connection *c, possibly with NULL. Returns
- * false after printing an error. */
-bool admin_fetch_status(struct client **c, const char *at, struct cluster_status *o);
+ * if the connection fails. Reconnecting replaces the connection *c, possibly with NULL. The caller
+ * releases *o. Returns false after printing an error. */
+bool admin_fetch_status(struct client **c, const char *at, json_t **o);
 
 /* Returns the node's reply to SYNOD STATUS (cli/admin/status.h), which the caller releases. Returns
  * NULL after printing an error. */
-struct json_t *admin_status_json(struct client *c);
+json_t *admin_status_json(struct client *c);
 /* Prints one member of that reply, such as "nodes", as JSON. Returns an exit status. */
 int admin_print_status_member(struct client *c, const char *name);
 

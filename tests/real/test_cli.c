@@ -434,71 +434,36 @@ static char *json_of(const char *text)
 TEST(a_malformed_status_is_an_error)
 {
     static const char *const bad[] = {
-        "",
-        "[]",
-        "{}",
-        "{'cluster':1,'nodes':2,'groups':3}",
-        CLUSTER "'nodes':[{'id':1}],'groups':[]}",
-        CLUSTER "'nodes':[],'groups':[{'id':0,'slots':[[1]],'leader':1,'chosen':1,'replicas':[]}]}",
-        CLUSTER "'nodes':[],'groups':[{'id':0,'slots':7,'leader':1,'chosen':1,'replicas':[]}]}",
+        "", "[]", "{}", "{'cluster':1,'nodes':2,'groups':3}", CLUSTER "'nodes':[],'groups':7}",
     };
-    struct cluster_status o;
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
         char error[256] = "", *json = json_of(bad[i]);
-        assert_false(status_parse(&o, bytes_str(json), error, sizeof error));
+        assert_null(status_parse(bytes_str(json), error, sizeof error));
         assert_true(strlen(error) > strlen("the node's status cannot be read: "));
-        assert_null(o.group);
         free(json);
     }
 }
 
-TEST(an_oversized_status_is_truncated)
-{
-    struct buf json = {0};
-    struct cluster_status o;
-    char error[256];
-    buf_append_bytes(&json, BYTES("{\"cluster\":{\"id\":\"0123456789abcdef0123456789abcdef\","
-                                  "\"version\":\"1\",\"epoch\":1,\"state\":\"ok\",\"self\":1},"
-                                  "\"nodes\":[],\"groups\":[{\"id\":0,\"leader\":1,\"chosen\":1,"
-                                  "\"slots\":["));
-    for (int i = 0; i < 100; i++) buf_printf(&json, i ? ",[%d,%d]" : "[%d,%d]", i, i);
-    buf_printf(&json, "],\"target\":[");
-    for (int i = 0; i < 100; i++) buf_printf(&json, i ? ",%d" : "%d", i);
-    buf_printf(&json, "],\"replicas\":[");
-    for (int i = 0; i < 100; i++)
-        buf_printf(&json,
-                   "%s{\"node\":%d,\"role\":\"a role of many letters\",\"applied\":1,"
-                   "\"lag\":0}",
-                   i ? "," : "", i);
-    buf_printf(&json, "]}]}");
-    assert_true(status_parse(&o, buf_bytes(&json), error, sizeof error));
-    assert_int_equal(o.group[0].range_count, STATUS_RANGES_MAX);
-    assert_int_equal(o.group[0].replica_count, STATUS_REPLICAS_MAX);
-    assert_int_equal(o.group[0].target_count, STATUS_REPLICAS_MAX);
-    status_free(&o);
-    buf_deinit(&json);
-}
-
 /* Returns the output of status_print for a JSON status. The caller frees the result. */
-static char *status_text(const char *readable)
+static char *printed_status(const char *readable)
 {
     char *json = json_of(readable), *text = NULL, error[256];
-    struct cluster_status o;
     size_t size;
     FILE *out = open_memstream(&text, &size);
-    assert_true(status_parse(&o, bytes_str(json), error, sizeof error));
-    status_print(out, &o);
+    json_t *o = status_parse(bytes_str(json), error, sizeof error);
+    assert_non_null(o);
+    status_print(out, o);
     fclose(out);
-    status_free(&o);
+    json_decref(o);
     free(json);
     return text;
 }
 
 TEST(a_status_is_printed_with_a_summary)
 {
-    char *text = status_text(
+    char *text = printed_status(
         CLUSTER
-        "'nodes':[{'id':1,'address':'127.0.0.1:7001','peer':'p','zone':'z','status':'up',"
+        "'nodes':[{'id':1,'address':'127.0.0.1:7001','peer':'p','zone':'z','status':'up','up':true,"
         "'age_ms':0,'leads':1,'follows':0,'disk_bytes':1500000000,'wal_bytes':1,"
         "'disk_free_bytes':2,'memory_bytes':3,'uptime_s':4,'io':'epoll'}],"
         "'groups':[{'id':0,'slots':[[0,8191],[9000,9000]],'leader':1,'chosen':57,'replicas':["
@@ -512,10 +477,27 @@ TEST(a_status_is_printed_with_a_summary)
     free(text);
 }
 
+TEST(a_table_fits_its_cells_and_shows_control_characters_as_text)
+{
+    char *text = printed_status(
+        CLUSTER
+        "'nodes':[{'id':1,'address':'a:1','zone':'a\\u001b[2Jb','status':'up','up':true,'witness':"
+        "true},"
+        "{'id':20000,'address':7,'keys':1234567890}],'groups':[{'slots':[[1],7],'replicas':[1]}]}");
+    assert_non_null(
+        strstr(text, "\n node  address  zone    state     leads  follows        keys  "));
+    assert_non_null(
+        strstr(text, "\n    1  a:1      a?[2Jb  up            -        -           -  "));
+    assert_non_null(
+        strstr(text, "\n20000  7        -       -             -        -  1234567890  "));
+    assert_non_null(strstr(text, "  witness\n"));
+    free(text);
+}
+
 /* A transaction that two groups report counts once, in its most advanced state. */
 TEST(transactions_are_counted_once)
 {
-    char *text = status_text(
+    char *text = printed_status(
         CLUSTER
         "'nodes':[],'groups':["
         "{'id':0,'slots':[],'leader':1,'chosen':0,'replicas':[],'transactions':["
@@ -534,7 +516,7 @@ TEST(transactions_are_counted_once)
 
 TEST(a_learner_without_a_leader_is_not_catching_up)
 {
-    char *text = status_text(
+    char *text = printed_status(
         CLUSTER "'nodes':[],'groups':[{'id':3,'slots':[],'leader':0,'chosen':57,'target':[5],"
                 "'replicas':[{'node':5,'role':'learner','applied':0,'lag':57}]}]}");
     assert_non_null(strstr(text, "5  waiting, because the group has no leader\n"));
@@ -543,7 +525,7 @@ TEST(a_learner_without_a_leader_is_not_catching_up)
 
 TEST(a_move_shows_its_source_target_and_progress)
 {
-    char *text = status_text(
+    char *text = printed_status(
         CLUSTER
         "'nodes':[{'id':1,'address':'a:1','status':'draining','up':true," FIGURES ","
         "{'id':2,'address':'a:2','status':'up','up':true," FIGURES ","
@@ -568,7 +550,7 @@ TEST(a_move_shows_its_source_target_and_progress)
 
 TEST(the_zones_of_a_status_are_a_table_with_their_round_trip_times)
 {
-    char *text = status_text(
+    char *text = printed_status(
         "{'cluster':{'id':'x','version':'1','epoch':1,'state':'degraded','self':1,'zones':{"
         "'survive':'zone','leader_zones':'auto','leader_order':['east'],'list':["
         "{'name':'east','nodes':2,'nodes_up':2,'leads':4,'groups_at_risk':3,'rtt_us':[200,70000]},"
@@ -603,7 +585,7 @@ TEST(the_doctor_takes_the_detail_of_an_obstacle_to_a_split_from_any_node)
 
 TEST(status_advises_no_removal_of_a_replaced_node)
 {
-    char *text = status_text(
+    char *text = printed_status(
         CLUSTER "'nodes':[{'id':3,'address':'a:3','status':'dead','replaced_by':4," FIGURES ","
                 "{'id':4,'address':'a:3','status':'up'," FIGURES "],'groups':[]}");
     assert_non_null(strstr(text, "node 3 was replaced by node 4, and is removed automatically\n"));
@@ -613,7 +595,7 @@ TEST(status_advises_no_removal_of_a_replaced_node)
 
 TEST(a_move_that_only_adds_or_only_removes_a_replica_is_shown)
 {
-    char *text = status_text(
+    char *text = printed_status(
         CLUSTER
         "'nodes':[],'groups':[{'id':2,'slots':[],'leader':1,'chosen':1,'target':[2,3],'replicas':["
         "{'node':1,'role':'leader','applied':1,'lag':0},"

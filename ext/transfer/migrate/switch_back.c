@@ -373,8 +373,9 @@ static int switch_without_synod(struct switch_back *b, const char *at)
     printf("switched back: %s accepts writes. It has the writes up to %s; keep synod from "
            "restarting\n",
            s->master[0].address,
-           m->checkpoint.complete_ms ? date_format((int64_t)m->checkpoint.complete_ms, DATE_EXACT, time)
-                                     : "the promotion");
+           m->checkpoint.complete_ms
+               ? date_format((int64_t)m->checkpoint.complete_ms, DATE_EXACT, time)
+               : "the promotion");
     return EXIT_DONE;
 }
 

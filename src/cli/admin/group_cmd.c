@@ -31,12 +31,12 @@ static const char group_usage[] =
 
 static int group_list(struct client **c, const char *at)
 {
-    struct cluster_status o;
+    json_t *o = NULL;
     if (!admin_fetch_status(c, at, &o)) return EXIT_FAILED;
-    status_print_groups(stdout, &o);
-    if (status_move_count(&o)) putchar('\n');
-    status_print_moves(stdout, &o);
-    status_free(&o);
+    status_print_groups(stdout, o);
+    if (status_move_count(o)) putchar('\n');
+    status_print_moves(stdout, o);
+    json_decref(o);
     return EXIT_DONE;
 }
 
@@ -66,13 +66,13 @@ static int group_merge(struct client *c, int64_t group)
  * read the status is no error. */
 static void print_hold(struct client *c)
 {
-    struct cluster_status o;
     char error[256];
-    if (!status_fetch(&o, c, error, sizeof error)) return;
+    json_t *o = status_fetch(c, error, sizeof error);
+    if (!o) return;
     printf("this lasts for %lld minutes, unless a failure, a drain or a rule for zones forbids "
            "it\n",
-           (long long)o.hold_ms / 60000);
-    status_free(&o);
+           status_number(status_cluster(o), "hold_ms") / 60000);
+    json_decref(o);
 }
 
 static int group_run(struct client **c, const char *at, const char *verb, int count,

@@ -28,17 +28,17 @@ struct node_request {
 
 static int node_list(struct client **c, const struct node_request *q)
 {
-    struct cluster_status o;
+    json_t *o = NULL;
     if (q->json) return admin_print_status_member(*c, "nodes");
     if (!admin_fetch_status(c, q->at, &o)) return EXIT_FAILED;
-    status_print_nodes(stdout, &o, false);
-    status_free(&o);
+    status_print_nodes(stdout, o, false);
+    json_decref(o);
     return EXIT_DONE;
 }
 
 static int node_drain(struct client **c, const struct node_request *q)
 {
-    struct cluster_status o;
+    json_t *o = NULL;
     int status = admin_call_ok(*c, "SYNOD NODE DRAIN %lld", (long long)q->id);
     if (status != EXIT_DONE) return status;
     if (q->wait) {
@@ -51,8 +51,8 @@ static int node_drain(struct client **c, const struct node_request *q)
     if (!admin_fetch_status(c, q->at, &o)) return EXIT_FAILED;
     printf("node %lld is draining, %zu replicas left; `synod node drain %lld --wait` waits until "
            "it is empty\n",
-           (long long)q->id, status_host_replica_count(&o, q->id), (long long)q->id);
-    status_free(&o);
+           (long long)q->id, status_host_replica_count(o, q->id), (long long)q->id);
+    json_decref(o);
     return EXIT_DONE;
 }
 
@@ -68,44 +68,44 @@ static int node_undrain(struct client **c, const struct node_request *q)
  * before it could reply. */
 static bool connect_to_other_node(struct client **c, struct node_request *q)
 {
-    struct cluster_status o;
+    json_t *o = NULL;
     char error[256];
     if (!admin_fetch_status(c, q->at, &o)) return false;
-    const struct status_node *named = status_find_node(&o, q->id);
-    bool is_connected = status_same_host(status_find_node(&o, o.self), named);
-    for (size_t i = 0; i < o.node_count && is_connected; i++) {
-        if (status_same_host(&o.node[i], named) || !o.node[i].up) continue;
-        struct client *other = client_connect(o.node[i].address, 5000, error, sizeof error);
+    const json_t *named = status_find_node(o, q->id);
+    bool is_connected = status_same_host(status_find_self(o), named);
+    STATUS_EACH (n, o, "nodes") {
+        if (!is_connected || status_same_host(n, named) || !status_flag(n, "up")) continue;
+        struct client *other = client_connect(status_text(n, "address"), 5000, error, sizeof error);
         if (!other) continue;
         client_free(*c);
         *c = other;
-        snprintf(q->at, sizeof q->at, "%s", o.node[i].address);
+        snprintf(q->at, sizeof q->at, "%s", status_text(n, "address"));
         break;
     }
-    status_free(&o);
+    json_decref(o);
     return true;
 }
 
 /* Returns the id of a later node that has the same peer address as node `id`, or 0. Such a node has
  * replaced it after a lost disk, and usually keeps its data in the same directory. */
-static int64_t successor_of(const struct cluster_status *o, int64_t id)
+static int64_t successor_of(const json_t *o, int64_t id)
 {
-    const struct status_node *old = status_find_node(o, id);
+    const char *peer = status_text(status_find_node(o, id), "peer");
     int64_t successor = 0;
-    for (size_t i = 0; old && old->peer[0] && i < o->node_count; i++)
-        if (o->node[i].id > id && strcmp(o->node[i].peer, old->peer) == 0)
-            successor = o->node[i].id;
+    STATUS_EACH (n, o, "nodes")
+        if (*peer && status_number(n, "id") > id && status_is(n, "peer", peer))
+            successor = status_number(n, "id");
     return successor;
 }
 
 static int node_remove(struct client **c, const struct node_request *request)
 {
     struct node_request other = *request, *q = &other;
-    struct cluster_status o;
+    json_t *o = NULL;
     if (!connect_to_other_node(c, q) || !admin_fetch_status(c, q->at, &o)) return EXIT_FAILED;
-    int64_t successor = successor_of(&o, q->id);
-    bool listed = status_find_node(&o, q->id), alone = status_is_failed_lane(&o, q->id);
-    status_free(&o);
+    int64_t successor = successor_of(o, q->id);
+    bool listed = status_find_node(o, q->id), alone = status_is_failed_lane(o, q->id);
+    json_decref(o);
     int status = q->wait ? admin_remove_node(c, q->at, q->id)
                          : admin_call_ok(*c, "SYNOD NODE REMOVE %lld", (long long)q->id);
     if (status == EXIT_DONE && successor)
@@ -175,28 +175,30 @@ static bool address_has_name(const char *address, const char *name)
 
 /* Sets q->id to the node that q->name denotes, or to 0 if there is none. A name never denotes a
  * node that has been replaced. Returns false after printing an error if the name is ambiguous. */
-static bool find_named_node(const struct cluster_status *o, struct node_request *q)
+static bool find_named_node(const json_t *o, struct node_request *q)
 {
-    if (strcmp(q->name, "self") == 0) q->id = o->self;
+    if (strcmp(q->name, "self") == 0) q->id = status_number(status_cluster(o), "self");
     if (q->id) {
         if (!status_find_node(o, q->id)) q->id = 0;
         return true;
     }
-    for (const struct status_node *n = o->node; n < o->node + o->node_count; n++) {
-        if (!address_has_name(n->address, q->name) && !address_has_name(n->peer, q->name) &&
-            !address_has_name(n->lane.address, q->name))
+    STATUS_EACH (n, o, "nodes") {
+        if (!address_has_name(status_text(n, "address"), q->name) &&
+            !address_has_name(status_text(n, "peer"), q->name) &&
+            !address_has_name(status_text(json_object_get(n, "lane"), "address"), q->name))
             continue;
-        if (strcmp(n->state, "removed") == 0 || successor_of(o, n->id)) continue;
+        if (status_is(n, "status", "removed") || successor_of(o, status_number(n, "id"))) continue;
         if (status_same_host(n, status_find_node(o, q->id))) continue;
         if (q->id) {
             cli_fail("nodes %lld and %lld both have the name '%s'; give the node's id or HOST:PORT "
                      "from `synod node list`",
-                     (long long)q->id, (long long)n->id, q->name);
+                     (long long)q->id, status_number(n, "id"), q->name);
             return false;
         }
-        q->id = strcasecmp(n->address, q->name) && strcasecmp(n->peer, q->name)
-                    ? status_host_of(o, n)->id
-                    : n->id;
+        q->id = strcasecmp(status_text(n, "address"), q->name) &&
+                        strcasecmp(status_text(n, "peer"), q->name)
+                    ? status_number(status_host_of(o, n), "id")
+                    : status_number(n, "id");
     }
     return true;
 }
@@ -205,11 +207,11 @@ static bool find_named_node(const struct cluster_status *o, struct node_request 
 static int run_on_node(struct client **c, struct node_request *q,
                        int (*run)(struct client **c, const struct node_request *q))
 {
-    struct cluster_status o;
+    json_t *o = NULL;
     if (!q->name || (q->id && !q->if_exists)) return run(c, q);
     if (!admin_fetch_status(c, q->at, &o)) return EXIT_FAILED;
-    bool is_member = status_find_node(&o, o.self), unique = find_named_node(&o, q);
-    status_free(&o);
+    bool is_member = status_find_self(o), unique = find_named_node(o, q);
+    json_decref(o);
     if (!is_member)
         return cli_fail("the connected node has not joined a cluster; choose another with --at");
     if (!unique) return EXIT_FAILED;

@@ -1,532 +1,556 @@
 /* synod status: fetches the status from one node and from the group leaders, and prints tables. */
 #include "cli/admin/status.h"
 
-#include "base/quantity.h"
+#include "base/array.h"
 #include "base/buf.h"
-#include "cli/request.h"
-#include "cli/progress.h"
+#include "base/date.h"
+#include "base/quantity.h"
 #include "cli/commands.h"
 #include "cli/options.h"
+#include "cli/progress.h"
+#include "cli/request.h"
+#include "cli/table.h"
 
-#include <jansson.h>
-#include <stdlib.h>
 #include <time.h>
 
 #define MOVE_BAR 20
 
-/* Formats a count, or "-" if it was not reported. */
-static const char *count_text(int64_t count, char out[24])
+/* Gives a row of a table a field that the node has not sent, and empties `text`. */
+static void set_cell(json_t *row, const char *name, struct buf *text)
 {
-    snprintf(out, 24, count < 0 ? "-" : "%lld", (long long)count);
-    return out;
+    json_object_set_new(row, name,
+                        json_stringn(text->size ? (const char *)text->data : "", text->size));
+    buf_clear(text);
 }
 
 /* ---- nodes ---- */
 
-static void print_node(FILE *out, const struct status_node *n, int address, int zone, int state)
+static const struct column node_columns[] = {
+    {"node", "id", COLUMN_NUMBER, 4},
+    {"address", "address", COLUMN_TEXT},
+    {"zone", "zone", COLUMN_TEXT},
+    {"state", "status", COLUMN_TEXT, 8},
+    {"leads", "leads", COLUMN_NUMBER},
+    {"follows", "follows", COLUMN_NUMBER},
+    {"keys", "keys", COLUMN_NUMBER, 9},
+    {"ops/s", "ops_per_s", COLUMN_NUMBER, 7},
+    {"disk", "disk_bytes", COLUMN_SIZE, 7},
+    {"wal", "wal_bytes", COLUMN_SIZE, 7},
+    {"memory", "memory_bytes", COLUMN_SIZE, 7},
+    {"free", "disk_free_bytes", COLUMN_SIZE, 6},
+    {"uptime", "uptime_s", COLUMN_DURATION},
+    {"io", "io", COLUMN_TEXT, 8},
+    {"", "notes", COLUMN_TEXT},
+    {0},
+};
+
+static void put_notes(const json_t *n, struct buf *out)
 {
-    char d[16], l[16], r[16], m[16], k[24], o[24], t[24];
-    fprintf(out, "%4lld  %-*s  %-*s  %-*s  %5lld  %7lld  %9s  %7s  %7s  %7s  %7s  %6s  %6s  %-8s",
-            (long long)n->id, address, n->address, zone, n->zone, state, n->state,
-            (long long)n->leads, (long long)n->follows, count_text(n->keys, k),
-            count_text(n->ops_per_s, o), quantity_size_text(n->disk_bytes, d),
-            quantity_size_text(n->wal_bytes, l), quantity_size_text(n->memory_bytes, m),
-            quantity_size_text(n->disk_free_bytes, r), quantity_time_text(n->uptime_s, t), n->io);
-    if (n->witness) fputs("  witness", out);
-    if (n->capacity != 100) fprintf(out, "  capacity %lld", (long long)n->capacity);
-    if (n->tasks) fprintf(out, "  job tasks: %lld", (long long)n->tasks);
-    if (n->pins) fprintf(out, "  pinned snapshot states: %lld", (long long)n->pins);
-    if (n->probation[0])
-        fprintf(out, "  on probation for %lld s: %s", (long long)n->probation_s, n->probation);
-    if (n->rejection[0]) fprintf(out, "  handshake fails: %s", n->rejection);
-    if (!n->up && n->age_ms >= 1000)
-        fprintf(out, "  unreachable for %s", quantity_time_text(n->age_ms / 1000, t));
+    char t[24];
+    if (status_flag(n, "witness")) buf_printf(out, "witness  ");
+    if (json_object_get(n, "capacity") && status_number(n, "capacity") != 100)
+        buf_printf(out, "capacity %lld  ", status_number(n, "capacity"));
+    if (status_number(n, "tasks")) buf_printf(out, "job tasks: %lld  ", status_number(n, "tasks"));
+    if (status_number(n, "snapshot_pins"))
+        buf_printf(out, "pinned snapshot states: %lld  ", status_number(n, "snapshot_pins"));
+    if (*status_text(n, "probation"))
+        buf_printf(out, "on probation for %lld s: %s  ", status_number(n, "probation_s"),
+                   status_text(n, "probation"));
+    if (*status_text(n, "rejection"))
+        buf_printf(out, "handshake fails: %s  ", status_text(n, "rejection"));
+    if (!status_flag(n, "up") && status_number(n, "age_ms") >= 1000)
+        buf_printf(out, "unreachable for %s  ",
+                   quantity_time_text(status_number(n, "age_ms") / 1000, t));
 }
 
-static void add_lane(struct status_node *sum, const struct status_node *n)
+/* Adds the host's other lanes to the row of `first`, and lists their ids. A lane whose state
+ * differs from that of lane 0 has its state behind its id. */
+static void add_lanes(json_t *row, const json_t *o, const json_t *first, struct buf *ids)
 {
-    sum->leads += n->leads;
-    sum->follows += n->follows;
-    sum->keys += n->keys;
-    sum->ops_per_s += n->ops_per_s;
-    sum->disk_bytes += n->disk_bytes;
-    sum->wal_bytes += n->wal_bytes;
-    sum->memory_bytes += n->memory_bytes;
-    sum->tasks += n->tasks;
-    sum->pins += n->pins;
-}
-
-/* Prints one row with the sums of the host's lanes, and their ids. A lane whose state differs from
- * that of lane 0 has its state behind its id. */
-static void print_host(FILE *out, const struct cluster_status *o, const struct status_node *first,
-                       int address, int zone, int state)
-{
-    struct status_node sum = *first;
-    SCOPED_BUF ids = {0};
-    memcpy(sum.address, first->lane.address, sizeof sum.address);
-    for (const struct status_node *n = o->node; n < o->node + o->node_count; n++) {
+    static const char *const sums[] = {"leads",        "follows",    "keys",
+                                       "ops_per_s",    "disk_bytes", "wal_bytes",
+                                       "memory_bytes", "tasks",      "snapshot_pins"};
+    json_object_set(row, "address", json_object_get(json_object_get(first, "lane"), "address"));
+    buf_printf(ids, "lanes:");
+    STATUS_EACH (n, o, "nodes") {
         if (!status_same_host(n, first)) continue;
-        if (n != first) add_lane(&sum, n);
-        buf_printf(&ids, " %lld", (long long)n->id);
-        if (strcmp(n->state, first->state) != 0) buf_printf(&ids, " (%s)", n->state);
+        for (size_t i = 0; i < COUNT_OF(sums) && n != first; i++)
+            json_object_set_new(
+                row, sums[i],
+                json_integer(status_number(row, sums[i]) + status_number(n, sums[i])));
+        buf_printf(ids, " %lld", status_number(n, "id"));
+        if (!status_is(n, "status", status_text(first, "status")))
+            buf_printf(ids, " (%s)", status_text(n, "status"));
     }
-    print_node(out, &sum, address, zone, state);
-    fprintf(out, "  lanes:%.*s\n", (int)ids.size, (const char *)ids.data);
 }
 
-void status_print_nodes(FILE *out, const struct cluster_status *o, bool by_host)
+void status_print_nodes(FILE *out, const json_t *o, bool by_host)
 {
-    int address = 7, zone = 4, state = 8;
-    for (size_t i = 0; i < o->node_count; i++) {
-        int size = (int)strlen(o->node[i].address), z = (int)strlen(o->node[i].zone);
-        if (size > address) address = size;
-        if (z > zone) zone = z;
-        if ((int)strlen(o->node[i].state) > state) state = (int)strlen(o->node[i].state);
+    json_t *rows = json_array();
+    STATUS_EACH (n, o, "nodes") {
+        SCOPED_BUF notes = {0}, lanes = {0};
+        const json_t *first = status_host_of(o, n), *lane = json_object_get(n, "lane");
+        if (by_host && n != first) continue;
+        json_t *row = json_copy(n);
+        if (lane && by_host)
+            add_lanes(row, o, n, &lanes);
+        else if (lane)
+            buf_printf(&lanes, "lane %lld of %s", status_number(lane, "index"),
+                       status_text(json_object_get(first, "lane"), "address"));
+        put_notes(row, &notes);
+        buf_append_bytes(&notes, buf_bytes(&lanes));
+        set_cell(row, "notes", &notes);
+        json_array_append_new(rows, row);
     }
-    fprintf(out, "%4s  %-*s  %-*s  %-*s  %5s  %7s  %9s  %7s  %7s  %7s  %7s  %6s  %6s  %s\n", "node",
-            address, "address", zone, "zone", state, "state", "leads", "follows", "keys", "ops/s",
-            "disk", "wal", "memory", "free", "uptime", "io");
-    for (const struct status_node *n = o->node; n < o->node + o->node_count; n++) {
-        const struct status_node *first = status_host_of(o, n);
-        if (by_host && n->lane.host[0]) {
-            if (n == first) print_host(out, o, n, address, zone, state);
-            continue;
-        }
-        print_node(out, n, address, zone, state);
-        if (n->lane.host[0])
-            fprintf(out, "  lane %lld of %s", (long long)n->lane.index, first->lane.address);
-        fputc('\n', out);
-    }
+    table_print(out, node_columns, rows);
+    json_decref(rows);
 }
 
 /* ---- zones ---- */
 
-static int rtt_width(const struct status_zone *z)
+static int rtt_width(const json_t *zone)
 {
-    return strlen(z->name) > 9 ? (int)strlen(z->name) : 9;
+    return (int)u64_max(strlen(status_text(zone, "name")), 9);
 }
 
 /* Prints one row per zone, with a column of round-trip times for each zone. */
-static void print_zones(FILE *out, const struct status_zones *z)
+static void print_zones(FILE *out, const json_t *zones)
 {
     int width = 4;
-    for (size_t i = 0; i < z->count; i++)
-        if ((int)strlen(z->zone[i].name) > width) width = (int)strlen(z->zone[i].name);
+    STATUS_EACH (z, zones, "list") width = (int)u64_max(width, strlen(status_text(z, "name")));
     fprintf(out, "%-*s  %8s  %5s  %14s  rtt:", width, "zone", "nodes up", "leads",
             "groups at risk");
-    for (size_t i = 0; i < z->count; i++)
-        fprintf(out, " %*s", rtt_width(&z->zone[i]), z->zone[i].name);
-    for (const struct status_zone *row = z->zone; row < z->zone + z->count; row++) {
+    STATUS_EACH (z, zones, "list") fprintf(out, " %*s", rtt_width(z), status_text(z, "name"));
+    STATUS_EACH (row, zones, "list") {
         char text[48];
-        snprintf(text, sizeof text, "%lld of %lld", (long long)row->nodes_up,
-                 (long long)row->nodes);
-        fprintf(out, "\n%-*s  %8s  %5lld  %14lld      ", width, row->name, text,
-                (long long)row->leads, (long long)row->groups_at_risk);
-        for (size_t i = 0; i < z->count; i++) {
-            snprintf(text, sizeof text, "%.1f ms", row->rtt_us[i] / 1000.0);
-            fprintf(out, " %*s", rtt_width(&z->zone[i]), row->rtt_us[i] > 0 ? text : "-");
+        snprintf(text, sizeof text, "%lld of %lld", status_number(row, "nodes_up"),
+                 status_number(row, "nodes"));
+        fprintf(out, "\n%-*s  %8s  %5lld  %14lld      ", width, status_text(row, "name"), text,
+                status_number(row, "leads"), status_number(row, "groups_at_risk"));
+        STATUS_EACH (z, zones, "list") {
+            double us = json_number_value(json_array_get(json_object_get(row, "rtt_us"), z_at));
+            snprintf(text, sizeof text, "%.1f ms", us / 1000);
+            fprintf(out, " %*s", rtt_width(z), us > 0 ? text : "-");
         }
     }
-    fprintf(out, "\nsettings: survive %s, leader-zones %s", z->survive, z->leader_zones);
-    if (strcmp(z->leader_zones, "auto") == 0)
-        fprintf(out, " (now %s)", z->leader_zone[0] ? z->leader_zone : "any zone");
+    const char *now = json_string_value(json_array_get(json_object_get(zones, "leader_order"), 0));
+    fprintf(out, "\nsettings: survive %s, leader-zones %s", status_text(zones, "survive"),
+            status_text(zones, "leader_zones"));
+    if (status_is(zones, "leader_zones", "auto"))
+        fprintf(out, " (now %s)", now && *now ? now : "any zone");
     fputs("\n\n", out);
 }
 
 /* ---- groups ---- */
 
+static const struct column group_columns[] = {
+    {"group", "id", COLUMN_NUMBER},
+    {"slots", "slots", COLUMN_TEXT, 15},
+    {"leader", "leader", COLUMN_NUMBER},
+    {"keys", "keys", COLUMN_NUMBER, 9},
+    {"ops/s", "ops_per_s", COLUMN_NUMBER, 7},
+    {"chosen", "chosen", COLUMN_NUMBER, 12},
+    {"replicas (node:lag)", "replicas", COLUMN_TEXT},
+    {0},
+};
+
 /* Formats the slot ranges like "0-1023,2048". */
-static void slots_text(const struct status_group *g, struct buf *out)
+static void put_slots(const json_t *g, struct buf *out)
 {
-    buf_clear(out);
-    for (size_t i = 0; i < g->range_count; i++) {
-        buf_printf(out, i ? ",%lld" : "%lld", (long long)g->slots[i][0]);
-        if (g->slots[i][1] != g->slots[i][0]) buf_printf(out, "-%lld", (long long)g->slots[i][1]);
+    STATUS_EACH (range, g, "slots") {
+        long long lo = json_integer_value(json_array_get(range, 0)),
+                  hi = json_integer_value(json_array_get(range, 1));
+        buf_printf(out, range_at ? ",%lld" : "%lld", lo);
+        if (hi != lo) buf_printf(out, "-%lld", hi);
     }
     if (out->size == 0) buf_printf(out, "-");
 }
 
 /* Formats each replica's node id with its role or lag, like "1:leader 2:0 3:learner+12". */
-static void replicas_text(const struct status_group *g, struct buf *out)
+static void put_replicas(const json_t *g, struct buf *out)
 {
-    buf_clear(out);
-    for (size_t i = 0; i < g->replica_count; i++) {
-        const struct status_replica *r = &g->replica[i];
-        bool learner = strcmp(r->role, "learner") == 0, follower = strcmp(r->role, "follower") == 0;
-        buf_printf(out, i ? "  %lld:" : "%lld:", (long long)r->node);
-        if (!follower) buf_printf(out, "%s", r->role);
-        if (!follower && !learner) continue;
-        if (learner) buf_printf(out, "+");
-        if (r->lag < 0)
-            buf_printf(out, "?");
-        else
-            buf_printf(out, "%lld", (long long)r->lag);
+    STATUS_EACH (r, g, "replicas") {
+        bool learner = status_is(r, "role", "learner"), follower = status_is(r, "role", "follower");
+        buf_printf(out, "%lld:%s%s", status_number(r, "node"),
+                   follower ? "" : status_text(r, "role"), learner ? "+" : "");
+        if (follower || learner)
+            buf_printf(out, status_number(r, "lag") < 0 ? "?" : "%lld", status_number(r, "lag"));
+        buf_printf(out, "  ");
     }
 }
 
-void status_print_groups(FILE *out, const struct cluster_status *o)
+void status_print_groups(FILE *out, const json_t *o)
 {
-    SCOPED_BUF slots = {0}, replicas = {0};
-    int id_width = 5;
-    for (size_t i = 0; i < o->group_count; i++) {
-        int digits = snprintf(NULL, 0, "%lld", (long long)o->group[i].id);
-        if (digits > id_width) id_width = digits;
+    SCOPED_BUF text = {0};
+    json_t *rows = json_array();
+    STATUS_EACH (g, o, "groups") {
+        json_t *row = json_copy(g);
+        put_slots(g, &text), set_cell(row, "slots", &text);
+        put_replicas(g, &text), set_cell(row, "replicas", &text);
+        if (!status_number(g, "leader")) json_object_set_new(row, "leader", json_string("none"));
+        json_array_append_new(rows, row);
     }
-    fprintf(out, "%*s  %-15s  %6s  %9s  %7s  %12s  %s\n", id_width, "group", "slots", "leader",
-            "keys", "ops/s", "chosen", "replicas (node:lag)");
-    for (size_t i = 0; i < o->group_count; i++) {
-        const struct status_group *g = &o->group[i];
-        char leader[24] = "none", k[24], ops[24];
-        if (g->leader) snprintf(leader, sizeof leader, "%lld", (long long)g->leader);
-        slots_text(g, &slots);
-        replicas_text(g, &replicas);
-        fprintf(out, "%*lld  %-15.*s  %6s  %9s  %7s  %12lld  %.*s\n", id_width, (long long)g->id,
-                (int)slots.size, (const char *)slots.data, leader, count_text(g->keys, k),
-                count_text(g->ops_per_s, ops), (long long)g->chosen, (int)replicas.size,
-                (const char *)replicas.data);
-    }
+    table_print(out, group_columns, rows);
+    json_decref(rows);
 }
 
 /* ---- moves ---- */
 
 /* Prints the progress of a replica that is being added to its group. */
-static void print_incoming_replica(FILE *out, const struct status_group *g,
-                                   const struct status_replica *r)
+static void print_incoming_replica(FILE *out, const json_t *g, const json_t *r)
 {
     char bar[MOVE_BAR + 3], size[16];
-    if (r->snapshot_percent >= 0) {
-        progress_format_bar(bar, MOVE_BAR, (size_t)r->snapshot_percent, 100);
-        fprintf(out, "  snapshot %s %lld %%, %s sent", bar, (long long)r->snapshot_percent,
-                quantity_size_text(r->snapshot_bytes, size));
-        int64_t left = 100 - r->snapshot_percent;
-        if (r->snapshot_percent > 0 && left > 0)
+    long long percent = status_number(r, "snapshot_percent");
+    if (json_object_get(r, "snapshot_percent") && percent >= 0) {
+        progress_format_bar(bar, MOVE_BAR, (size_t)percent, 100);
+        fprintf(out, "  snapshot %s %lld %%, %s sent", bar, percent,
+                quantity_size_text(status_number(r, "snapshot_bytes"), size));
+        if (percent > 0 && percent < 100)
             fprintf(out, ", about %.0f s",
-                    (double)r->snapshot_ms / 1000 * (double)left / (double)r->snapshot_percent +
+                    (double)status_number(r, "snapshot_ms") / 1000 * (double)(100 - percent) /
+                            (double)percent +
                         0.5);
-    } else if (strcmp(r->role, "down") == 0) {
+    } else if (status_is(r, "role", "down")) {
         fprintf(out, "  waiting, because that node is down");
-    } else if (!g->leader) {
+    } else if (!status_number(g, "leader")) {
         fprintf(out, "  waiting, because the group has no leader");
-    } else if (strcmp(r->role, "learner") == 0) {
-        if (r->lag > 0)
-            fprintf(out, "  catching up, %lld log entries behind", (long long)r->lag);
+    } else if (status_is(r, "role", "learner")) {
+        if (status_number(r, "lag") > 0)
+            fprintf(out, "  catching up, %lld log entries behind", status_number(r, "lag"));
         else
             fprintf(out, "  caught up, about to become a voter");
     }
 }
 
-static bool votes(const struct status_group *g, int64_t node)
+static bool votes(const json_t *r)
 {
-    for (size_t i = 0; i < g->replica_count; i++)
-        if (g->replica[i].node == node) return g->replica[i].votes;
+    return json_object_get(r, "votes") ? status_flag(r, "votes")
+                                       : r && !status_is(r, "role", "learner");
+}
+
+static bool is_target(const json_t *g, long long node)
+{
+    STATUS_EACH (target, g, "target")
+        if (json_integer_value(target) == node) return true;
     return false;
 }
 
 /* Prints a move like "group 3: 1 -> 4", from the nodes that leave to the nodes that join. */
-static void print_move(FILE *out, const struct status_group *g)
+static void print_move(FILE *out, const json_t *g)
 {
-    bool first = true, started = false, gains_voter = false;
-    for (size_t i = 0; i < g->target_count; i++) gains_voter |= !votes(g, g->target[i]);
-    fprintf(out, "group %lld:", (long long)g->id);
-    for (size_t i = 0; i < g->replica_count; i++) {
-        if (status_is_target(g, g->replica[i].node)) continue;
-        fprintf(out, first ? " %lld" : ", %lld", (long long)g->replica[i].node);
-        first = false;
-    }
-    if (!gains_voter) {
-        fprintf(out, first ? " is done\n" : " leaves\n");
-        return;
-    }
-    fprintf(out, first ? " +" : " ->");
-    first = true;
-    for (size_t i = 0; i < g->target_count; i++) {
-        const struct status_replica *r = NULL;
-        for (size_t k = 0; k < g->replica_count; k++)
-            if (g->replica[k].node == g->target[i]) r = &g->replica[k];
-        if (votes(g, g->target[i])) continue;
-        fprintf(out, first ? " %lld" : ", %lld", (long long)g->target[i]);
-        first = false;
+    size_t leaving = 0, joining = 0;
+    bool started = false;
+    fprintf(out, "group %lld:", status_number(g, "id"));
+    STATUS_EACH (r, g, "replicas")
+        if (!is_target(g, status_number(r, "node")))
+            fprintf(out, leaving++ ? ", %lld" : " %lld", status_number(r, "node"));
+    STATUS_EACH (target, g, "target") {
+        const json_t *r = status_find_replica(g, json_integer_value(target));
+        if (votes(r)) continue;
+        fprintf(out, "%s %lld",
+                joining++ ? ","
+                : leaving ? " ->"
+                          : " +",
+                json_integer_value(target));
         started |= r != NULL;
         if (r) print_incoming_replica(out, g, r);
     }
-    fprintf(out, started ? "\n" : "  not started yet\n");
+    fputs(joining   ? started ? "\n" : "  not started yet\n"
+          : leaving ? " leaves\n"
+                    : " is done\n",
+          out);
 }
 
-static void print_holds(FILE *out, const struct status_group *g)
+static void print_group_changes(FILE *out, const json_t *g)
 {
-    if (g->replicas_held_ms)
+    long long id = status_number(g, "id"), replicas_ms = status_number(g, "replicas_held_ms"),
+              leader_ms = status_number(g, "leader_held_ms");
+    if (status_count(g, "target")) print_move(out, g);
+    if (status_number(g, "splits_at"))
+        fprintf(out, "group %lld: splits at slot %lld\n", id, status_number(g, "splits_at"));
+    if (status_number(g, "merges_with"))
+        fprintf(out, "group %lld: takes over group %lld\n", id, status_number(g, "merges_with"));
+    if (replicas_ms)
         fprintf(out, "group %lld: its replicas are held for %lld min after an operator's move\n",
-                (long long)g->id, (long long)(g->replicas_held_ms + 30000) / 60000);
-    if (g->leader_held_ms)
+                id, (replicas_ms + 30000) / 60000);
+    if (leader_ms)
         fprintf(out,
                 "group %lld: node %lld is held as its leader for %lld min after an operator's "
                 "transfer\n",
-                (long long)g->id, (long long)g->held_leader,
-                (long long)(g->leader_held_ms + 30000) / 60000);
+                id, status_number(g, "held_leader"), (leader_ms + 30000) / 60000);
 }
 
-void status_print_moves(FILE *out, const struct cluster_status *o)
+static void print_leaving_node(FILE *out, const json_t *o, const json_t *n)
 {
-    if (o->layout.goal)
-        fprintf(out, "the number of groups is changing from %lld to %lld\n",
-                (long long)o->layout.groups, (long long)o->layout.goal);
-    for (size_t i = 0; i < o->group_count; i++) {
-        const struct status_group *g = &o->group[i];
-        if (g->target_count) print_move(out, g);
-        if (g->splits_at)
-            fprintf(out, "group %lld: splits at slot %lld\n", (long long)g->id,
-                    (long long)g->splits_at);
-        if (g->merges_with)
-            fprintf(out, "group %lld: takes over group %lld\n", (long long)g->id,
-                    (long long)g->merges_with);
-        print_holds(out, g);
-    }
-    for (size_t i = 0; i < o->node_count; i++) {
-        const struct status_node *n = &o->node[i];
-        bool draining = strcmp(n->state, "draining") == 0, dead = strcmp(n->state, "dead") == 0;
-        size_t replica_count = draining && !n->lane.surplus ? status_host_replica_count(o, n->id)
-                                                            : status_replica_count(o, n->id);
-        if (n->lane.surplus)
-            fprintf(out, "node %lld is a surplus lane: %zu replicas left, then it is removed\n",
-                    (long long)n->id, replica_count);
-        else if (draining && status_host_of(o, n) != n)
-            continue;
-        else if (draining && replica_count)
-            fprintf(out, "node %lld is draining: %zu replicas left\n", (long long)n->id,
-                    replica_count);
-        else if (draining)
-            fprintf(out,
-                    "node %lld is empty; `synod node remove %lld` removes it from the cluster\n",
-                    (long long)n->id, (long long)n->id);
-        else if (dead && replica_count)
-            fprintf(out, "node %lld is dead: %zu replicas remain to be rebuilt on other nodes\n",
-                    (long long)n->id, replica_count);
-        else if (n->replaced_by)
-            fprintf(out, "node %lld was replaced by node %lld, and is removed automatically\n",
-                    (long long)n->id, (long long)n->replaced_by);
-        else if (dead)
-            fprintf(out,
-                    "node %lld is dead and its replicas were rebuilt; `synod node remove %lld` "
-                    "removes it from the cluster\n",
-                    (long long)n->id, (long long)n->id);
-    }
+    long long id = status_number(n, "id");
+    bool draining = status_is(n, "status", "draining"), dead = status_is(n, "status", "dead"),
+         surplus = status_flag(json_object_get(n, "lane"), "surplus");
+    size_t left =
+        draining && !surplus ? status_host_replica_count(o, id) : status_replica_count(o, id);
+    if (surplus)
+        fprintf(out, "node %lld is a surplus lane: %zu replicas left, then it is removed\n", id,
+                left);
+    else if (draining && status_host_of(o, n) != n)
+        return;
+    else if (draining && left)
+        fprintf(out, "node %lld is draining: %zu replicas left\n", id, left);
+    else if (draining)
+        fprintf(out, "node %lld is empty; `synod node remove %lld` removes it from the cluster\n",
+                id, id);
+    else if (dead && left)
+        fprintf(out, "node %lld is dead: %zu replicas remain to be rebuilt on other nodes\n", id,
+                left);
+    else if (status_number(n, "replaced_by"))
+        fprintf(out, "node %lld was replaced by node %lld, and is removed automatically\n", id,
+                status_number(n, "replaced_by"));
+    else if (dead)
+        fprintf(out,
+                "node %lld is dead and its replicas were rebuilt; `synod node remove %lld` "
+                "removes it from the cluster\n",
+                id, id);
 }
 
-static void print_recovered(FILE *out, const struct cluster_status *o)
+void status_print_moves(FILE *out, const json_t *o)
+{
+    const json_t *layout = json_object_get(status_cluster(o), "layout");
+    if (status_number(layout, "goal"))
+        fprintf(out, "the number of groups is changing from %lld to %lld\n",
+                status_number(layout, "groups"), status_number(layout, "goal"));
+    STATUS_EACH (g, o, "groups") print_group_changes(out, g);
+    STATUS_EACH (n, o, "nodes") print_leaving_node(out, o, n);
+}
+
+static void print_recovered(FILE *out, const json_t *o)
 {
     size_t count = 0;
-    int64_t last = 0;
-    char date[32];
-    struct tm tm;
-    for (size_t i = 0; i < o->group_count; i++) {
-        count += o->group[i].recovered_ms > 0;
-        if (o->group[i].recovered_ms > last) last = o->group[i].recovered_ms;
+    int64_t last_ms = 0;
+    char date[DATE_SIZE];
+    STATUS_EACH (g, o, "groups") {
+        count += status_number(g, "recovered_ms") > 0;
+        if (status_number(g, "recovered_ms") > last_ms) last_ms = status_number(g, "recovered_ms");
     }
-    time_t at = (time_t)(last / 1000);
-    if (!count) return;
-    strftime(date, sizeof date, "%Y-%m-%d %H:%M:%S", localtime_r(&at, &tm));
-    fprintf(out,
-            "%zu groups were recovered from a single replica, most recently at %s; writes that "
-            "only their lost replicas had are missing\n",
-            count, date);
+    if (count)
+        fprintf(out,
+                "%zu groups were recovered from a single replica, most recently at %s; writes that "
+                "only their lost replicas had are missing\n",
+                count, date_format(last_ms, DATE_LOCAL, date));
 }
 
-void status_print_transactions(FILE *out, const struct cluster_status *o)
+/* A transaction that several groups report counts once, in the most advanced of their states. */
+static void print_transactions(FILE *out, const json_t *o)
 {
-    size_t count[STATUS_TXN_DECIDED + 1] = {0};
-    const struct status_txn *oldest = NULL;
-    for (size_t i = 0; i < o->txn_count; i++) {
-        const struct status_txn *t = &o->txn[i];
-        count[t->state]++;
-        if (!oldest || t->age_ms > oldest->age_ms) oldest = t;
-    }
-    if (!oldest) return;
-    fprintf(out,
-            "cross-group transactions: %zu open, %zu prepared, %zu in doubt, %zu committed and "
-            "finishing%s; the oldest, %s, began %.1f s ago\n",
-            count[STATUS_TXN_OPEN], count[STATUS_TXN_PREPARED], count[STATUS_TXN_IN_DOUBT],
-            count[STATUS_TXN_DECIDED], o->txn_count == STATUS_TXNS_MAX ? " (and more)" : "",
-            oldest->id, (double)oldest->age_ms / 1000);
+    static const char *const states[] = {"open", "prepared", "in doubt", "decided"};
+    size_t count[COUNT_OF(states)] = {0};
+    const json_t *oldest = NULL;
+    json_t *counted = json_object();
+    for (size_t state = COUNT_OF(states); state--;)
+        STATUS_EACH (g, o, "groups")
+            STATUS_EACH (t, g, "transactions") {
+                if (!oldest || status_number(t, "age_ms") > status_number(oldest, "age_ms"))
+                    oldest = t;
+                if (!status_is(t, "state", states[state])) continue;
+                count[state] += !status_flag(counted, status_text(t, "id"));
+                json_object_set_new(counted, status_text(t, "id"), json_true());
+            }
+    json_decref(counted);
+    if (oldest)
+        fprintf(out,
+                "cross-group transactions: %zu open, %zu prepared, %zu in doubt, %zu committed and "
+                "finishing; the oldest, %s, began %.1f s ago\n",
+                count[0], count[1], count[2], count[3], status_text(oldest, "id"),
+                (double)status_number(oldest, "age_ms") / 1000);
 }
 
-static void print_rebuilds(FILE *out, const struct status_group *g)
+static void print_rebuilds(FILE *out, const json_t *g)
 {
-    for (size_t i = 0; i < g->replica_count; i++) {
-        const struct status_replica *r = &g->replica[i];
-        if (!r->rebuild[0]) continue;
+    STATUS_EACH (r, g, "replicas") {
+        if (!*status_text(r, "rebuild")) continue;
         fprintf(out, "group %lld: the replica on node %lld needs to be rebuilt (%s)",
-                (long long)g->id, (long long)r->node, r->rebuild);
-        if (r->snapshot_percent >= 0)
-            fprintf(out, ": %lld %% sent", (long long)r->snapshot_percent);
+                status_number(g, "id"), status_number(r, "node"), status_text(r, "rebuild"));
+        if (json_object_get(r, "snapshot_percent"))
+            fprintf(out, ": %lld %% sent", status_number(r, "snapshot_percent"));
         fputc('\n', out);
     }
 }
 
 /* ---- summary ---- */
 
-static void print_backup(FILE *out, const struct status_backup *b)
+static void print_backup(FILE *out, const json_t *b)
 {
     char age[24];
-    if (!b->enabled) return;
-    if (b->last_point_ms)
+    const char *error = status_text(b, "error");
+    if (!b) return;
+    if (status_number(b, "last_point_ms"))
         fprintf(out, "backup: the last restore point is %s old",
-                quantity_time_text(b->last_point_age_ms / 1000, age));
+                quantity_time_text(status_number(b, "last_point_age_ms") / 1000, age));
     else
-        fprintf(out, "backup: no restore point%s", b->error[0] ? "" : " yet");
-    if (b->full_percent >= 0)
-        fprintf(out, "; a full backup is %lld %% done", (long long)b->full_percent);
-    if (b->id[0]) fprintf(out, "; backup id %s", b->id);
-    if (b->key_ids[0]) fprintf(out, "; restores need the master keys %s", b->key_ids);
-    if (b->error[0]) fprintf(out, "; last error: %s", b->error);
+        fprintf(out, "backup: no restore point%s", *error ? "" : " yet");
+    if (status_number(b, "full_percent") >= 0)
+        fprintf(out, "; a full backup is %lld %% done", status_number(b, "full_percent"));
+    if (*status_text(b, "id")) fprintf(out, "; backup id %s", status_text(b, "id"));
+    if (*status_text(b, "key_ids"))
+        fprintf(out, "; restores need the master keys %s", status_text(b, "key_ids"));
+    if (*error) fprintf(out, "; last error: %s", error);
     fputc('\n', out);
 }
 
-static void print_tokens(FILE *out, const struct status_tokens *t)
+static void print_tokens(FILE *out, const json_t *t)
 {
     char used[16], most[16];
-    if (!t->count) return;
-    fprintf(out, "idempotency tokens: %lld, using %s of %s", (long long)t->count,
-            quantity_size_text(t->bytes, used), quantity_size_text(t->bytes_max, most));
-    if (t->user[0])
-        fprintf(out, "; user %s uses %s of %s", t->user, quantity_size_text(t->user_bytes, used),
-                quantity_size_text(t->user_bytes_max, most));
+    if (!status_number(t, "count")) return;
+    fprintf(out, "idempotency tokens: %lld, using %s of %s", status_number(t, "count"),
+            quantity_size_text(status_number(t, "bytes"), used),
+            quantity_size_text(status_number(t, "bytes_max"), most));
+    if (*status_text(t, "user"))
+        fprintf(out, "; user %s uses %s of %s", status_text(t, "user"),
+                quantity_size_text(status_number(t, "user_bytes"), used),
+                quantity_size_text(status_number(t, "user_bytes_max"), most));
     fputc('\n', out);
 }
 
-static void print_absence_limit(FILE *out, const struct cluster_status *o)
+static void print_tolerance(FILE *out, const json_t *o)
 {
-    char limit[24];
-    if (o->absence_limit_ms < 0 || o->node_count < 2) return;
-    fprintf(out, "a node may stay away for %s without a full copy (%s)\n",
-            quantity_time_text(o->absence_limit_ms / 1000, limit),
-            o->absence_limit_ms < o->dead_node_timeout_ms ? "free disk space at this write rate"
-                                                          : "the dead-node timeout");
+    char text[24];
+    const json_t *c = status_cluster(o), *zones = json_object_get(c, "zones"),
+                 *stop = json_object_get(c, "safe_to_stop");
+    long long limit_ms = status_number(c, "absence_limit_ms");
+    if (status_count(zones, "list"))
+        fprintf(out, "survives the loss of a zone: %s%s\n",
+                status_flag(zones, "survives_zone_loss") ? "yes" : "no, ",
+                status_text(zones, "reason"));
+    if (status_count(o, "nodes") > 1)
+        fprintf(out, "a node may stay away for %s without a full copy (%s)\n",
+                quantity_time_text(limit_ms / 1000, text),
+                limit_ms < status_number(c, "dead_node_timeout_ms")
+                    ? "free disk space at this write rate"
+                    : "the dead-node timeout");
+    if (status_flag(stop, "safe"))
+        fprintf(out, "safe to stop a node: yes\n");
+    else if (stop)
+        fprintf(out, "safe to stop a node: no, %s\n", status_text(stop, "reason"));
 }
 
-static void print_summary(FILE *out, const struct cluster_status *o)
+static void print_summary(FILE *out, const json_t *o)
 {
-    size_t up = 0, dead = 0, led = 0, moves = status_move_count(o);
-    int64_t lag = 0;
-    for (size_t i = 0; i < o->node_count; i++) {
-        bool is_dead = strcmp(o->node[i].state, "dead") == 0;
-        up += o->node[i].up && !is_dead;
-        dead += is_dead;
+    size_t nodes = status_count(o, "nodes"), groups = status_count(o, "groups");
+    size_t up = 0, dead = 0, hosts = 0, led = 0, moves = status_move_count(o);
+    long long lag = 0;
+    STATUS_EACH (n, o, "nodes") {
+        dead += status_is(n, "status", "dead");
+        up += status_flag(n, "up") && !status_is(n, "status", "dead");
+        hosts += status_host_of(o, n) == n;
     }
-    for (size_t i = 0; i < o->group_count; i++) {
-        const struct status_node *leader = status_find_node(o, o->group[i].leader);
-        led += leader && leader->up;
-        for (size_t k = 0; k < o->group[i].replica_count; k++)
-            if (o->group[i].replica[k].lag > lag) lag = o->group[i].replica[k].lag;
+    STATUS_EACH (g, o, "groups") {
+        led += status_flag(status_find_node(o, status_number(g, "leader")), "up");
+        STATUS_EACH (r, g, "replicas")
+            if (status_number(r, "lag") > lag) lag = status_number(r, "lag");
     }
-    if (status_host_count(o) < o->node_count)
-        fprintf(out, "%zu host%s, ", status_host_count(o), status_host_count(o) == 1 ? "" : "s");
+    if (hosts < nodes) fprintf(out, "%zu host%s, ", hosts, hosts == 1 ? "" : "s");
     fprintf(out, "%zu of %zu nodes up%s, %zu of %zu groups have a leader, largest lag %lld", up,
-            o->node_count - dead, dead ? " (not counting dead nodes)" : "", led, o->group_count,
-            (long long)lag);
+            nodes - dead, dead ? " (not counting dead nodes)" : "", led, groups, lag);
     if (moves) fprintf(out, ", %zu move%s in progress", moves, moves == 1 ? "" : "s");
-    if (o->moves_max == 0 && o->group_count) fprintf(out, ", all moves stopped (moves-max 0)");
+    const json_t *moves_max = json_object_get(status_cluster(o), "moves_max");
+    if (moves_max && !json_integer_value(moves_max) && groups)
+        fprintf(out, ", all moves stopped (moves-max 0)");
     fputc('\n', out);
 }
 
 /* Prints one line if all nodes are fully encrypted with one master key, and otherwise one line per
  * node. Prints nothing if no node encrypts. */
-static void print_encryption(FILE *out, const struct cluster_status *o)
+static void print_encryption(FILE *out, const json_t *o)
 {
-    size_t encrypting = 0, complete = 0;
-    for (size_t i = 0; i < o->node_count; i++) {
-        const struct status_node *n = &o->node[i];
-        encrypting += n->master_key_id[0] != 0;
-        complete +=
-            n->encrypted_percent == 100 && strcmp(n->master_key_id, o->node[0].master_key_id) == 0;
+    const char *key = "";
+    bool is_complete = true;
+    STATUS_EACH (n, o, "nodes") {
+        const json_t *e = json_object_get(n, "encryption");
+        if (!*key) key = status_text(e, "key_id");
+        is_complete &= status_number(e, "percent") == 100 && status_is(e, "key_id", key);
     }
-    if (!encrypting) return;
-    if (complete == o->node_count) {
-        fprintf(out, "encryption: 100 %% on all nodes, master key %s\n", o->node[0].master_key_id);
-        return;
-    }
-    for (size_t i = 0; i < o->node_count; i++) {
-        const struct status_node *n = &o->node[i];
-        fprintf(out, "encryption of node %lld: ", (long long)n->id);
-        if (n->master_key_id[0])
-            fprintf(out, "%lld %%, master key %s\n", (long long)n->encrypted_percent,
-                    n->master_key_id);
+    if (!*key) return;
+    if (is_complete)
+        return (void)fprintf(out, "encryption: 100 %% on all nodes, master key %s\n", key);
+    STATUS_EACH (n, o, "nodes") {
+        const json_t *e = json_object_get(n, "encryption");
+        fprintf(out, "encryption of node %lld: ", status_number(n, "id"));
+        if (*status_text(e, "key_id"))
+            fprintf(out, "%lld %%, master key %s\n", status_number(e, "percent"),
+                    status_text(e, "key_id"));
         else
-            fputs(n->up ? "off\n" : "unknown\n", out);
+            fputs(status_flag(n, "up") ? "off\n" : "unknown\n", out);
     }
 }
 
-static void print_layout_advice(FILE *out, const struct status_layout *l)
+static void print_layout_advice(FILE *out, const json_t *l)
 {
-    if (l->groups_to_fill && !l->goal)
+    if (status_number(l, "groups_to_fill") && !status_number(l, "goal"))
         fprintf(out,
                 "some nodes serve clients but hold no data, because there %s; with `groups auto`, "
                 "groups are split when load or disk space calls for it, and `synod set groups "
                 "%lld` spreads the data now\n",
-                l->groups == 1 ? "is only one group" : "are too few groups",
-                (long long)l->groups_to_fill);
-    if (l->faster_in_one_group)
+                status_number(l, "groups") == 1 ? "is only one group" : "are too few groups",
+                status_number(l, "groups_to_fill"));
+    if (status_flag(l, "faster_in_one_group"))
         fprintf(out,
                 "warning: %lld %% of the commands involve several slots, and these cost more since "
                 "the cluster is sharded; give related keys the same {tags}, or run `synod set "
                 "groups 1`\n",
-                (long long)l->multi_slot_percent);
+                status_number(l, "multi_slot_percent"));
 }
 
-void status_print(FILE *out, const struct cluster_status *o)
+void status_print(FILE *out, const json_t *o)
 {
+    const json_t *c = status_cluster(o), *zones = json_object_get(c, "zones");
+    const char *standby = status_text(json_object_get(c, "standby"), "summary");
     fprintf(out, "cluster %s  state %s  epoch %lld  (reported by node %lld, version %s)\n",
-            o->cluster, o->state, (long long)o->epoch, (long long)o->self, o->version);
-    if (o->summary[0] && (strcmp(o->state, "ok") != 0 || o->election_patience_ms))
-        fprintf(out, "%s\n", o->summary);
+            status_text(c, "id"), status_text(c, "state"), status_number(c, "epoch"),
+            status_number(c, "self"), status_text(c, "version"));
+    if (*status_text(c, "summary") &&
+        (!status_is(c, "state", "ok") || status_number(c, "election_patience_ms")))
+        fprintf(out, "%s\n", status_text(c, "summary"));
     fputc('\n', out);
     status_print_nodes(out, o, true);
     fputc('\n', out);
-    if (o->zones.count > 1) print_zones(out, &o->zones);
+    if (status_count(zones, "list") > 1) print_zones(out, zones);
     status_print_groups(out, o);
     fputc('\n', out);
     status_print_moves(out, o);
-    for (size_t i = 0; i < o->group_count; i++) print_rebuilds(out, &o->group[i]);
-    status_print_transactions(out, o);
+    STATUS_EACH (g, o, "groups") print_rebuilds(out, g);
+    print_transactions(out, o);
     print_encryption(out, o);
-    print_backup(out, &o->backup);
-    status_print_erasure(out, &o->erasure);
-    print_tokens(out, &o->tokens);
-    if (o->standby[0])
-        fprintf(out, "standby: %s\n", o->standby);
-    else if (o->following)
+    print_backup(out, json_object_get(c, "backup"));
+    status_print_erasure(out, json_object_get(c, "erasure"));
+    print_tokens(out, json_object_get(c, "tokens"));
+    if (*standby)
+        fprintf(out, "standby: %s\n", standby);
+    else if (status_flag(c, "following"))
         fprintf(out, "follow mode: on; only the migration writes, and nothing expires, until "
                      "`synod migrate --promote`\n");
-    if (o->zones.count)
-        fprintf(out, "survives the loss of a zone: %s%s\n",
-                o->zones.survives_zone_loss ? "yes" : "no, ", o->zones.reason);
-    print_absence_limit(out, o);
-    if (o->safe_to_stop)
-        fprintf(out, "safe to stop a node: yes\n");
-    else if (o->safe_to_stop_reason[0])
-        fprintf(out, "safe to stop a node: no, %s\n", o->safe_to_stop_reason);
+    print_tolerance(out, o);
     print_summary(out, o);
     print_recovered(out, o);
-    print_layout_advice(out, &o->layout);
-    int64_t days = (o->certificate_expiry_s - time(NULL)) / 86400;
-    if (o->certificate_expiry_s && days < 30)
+    print_layout_advice(out, json_object_get(c, "layout"));
+    long long expiry_s = status_number(c, "certificate_expiry_s"),
+              days = (expiry_s - time(NULL)) / 86400;
+    if (expiry_s && days < 30)
         fprintf(
             out,
             "the TLS certificate of node %lld expires in %lld days; replace it and send SIGHUP\n",
-            (long long)o->self, (long long)days);
+            status_number(c, "self"), days);
 }
 
 /* Returns the exit status: success only if every group is served. */
-static int status_exit_code(const struct cluster_status *o)
+static int status_exit_code(const json_t *o)
 {
+    const json_t *c = status_cluster(o);
     fflush(stdout);
-    if (strcmp(o->state, "ok") == 0 || strcmp(o->state, "degraded") == 0) return EXIT_DONE;
-    if (strcmp(o->state, "failing") == 0)
+    if (status_is(c, "state", "ok") || status_is(c, "state", "degraded")) return EXIT_DONE;
+    if (status_is(c, "state", "failing"))
         return cli_fail(
             "some groups have no leader that node %lld can reach, or none that can commit, so "
             "their keys are unavailable; `synod doctor` names the cause and the remedy",
-            (long long)o->self);
+            status_number(c, "self"));
     return cli_fail("the node is not a member of a cluster (state %s); see its log for the reason",
-                    o->state);
+                    status_text(c, "state"));
 }
 
 /* Returns the text of the planned moves, which is valid until the next call on `c`. Returns NULL
@@ -540,29 +564,24 @@ static const struct bytes *fetch_plan(struct client *c)
 
 static int show_json(struct client *c, bool with_plan)
 {
-    struct cluster_status o;
-    char error[256];
     json_t *json = admin_status_json(c);
     if (!json) return EXIT_FAILED;
     const struct bytes *plan = with_plan ? fetch_plan(c) : NULL;
     if (plan) json_object_set_new(json, "plan", json_stringn((const char *)plan->data, plan->size));
-    char *text = json_dumps(json, JSON_COMPACT);
-    cli_print_json(json);
-    int status = status_parse(&o, bytes_str(text), error, sizeof error) ? status_exit_code(&o)
-                                                                        : cli_fail("%s", error);
-    status_free(&o);
-    free(text);
+    cli_print_json(json_incref(json));
+    int status = status_exit_code(json);
+    json_decref(json);
     return with_plan && !plan ? EXIT_FAILED : status;
 }
 
 static int show_tables(struct client *c, bool with_plan)
 {
-    struct cluster_status o;
     char error[256];
-    if (!status_fetch(&o, c, error, sizeof error)) return cli_fail("%s", error);
-    status_print(stdout, &o);
-    int status = status_exit_code(&o);
-    status_free(&o);
+    json_t *o = status_fetch(c, error, sizeof error);
+    if (!o) return cli_fail("%s", error);
+    status_print(stdout, o);
+    int status = status_exit_code(o);
+    json_decref(o);
     if (!with_plan) return status;
     const struct bytes *plan = fetch_plan(c);
     if (plan) printf("\nplanned moves:\n%.*s", (int)plan->size, (const char *)plan->data);

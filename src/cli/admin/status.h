@@ -117,8 +117,9 @@
  *   rejection      why handshakes between it and the replying node fail (optional)
  *   replaced_by    for a dead node, the node that has taken over its address (optional); the
  *                  cluster removes such a node once its replicas are rebuilt
- *   lane           an object, present if the node has run with --cores (docs/how-to/cores.md),
- * with: host, address the host's id as 16 hex digits, and the client address that its lanes share
+ *   lane           an object, if the node has run with --cores (docs/how-to/cores.md), with:
+ *     host, address
+ *                  the host's id as 16 hex digits, and the client address that its lanes share
  *     index        the lane's number on the host, from 0
  *     surplus      true if the lane is being drained and removed, because --cores is lower now
  *   up             true if a message arrived recently, in any state
@@ -179,16 +180,14 @@
 #include <stdio.h>
 
 /* Prints the complete output of `synod status`. The functions below each print one part of it. */
-void status_print(FILE *out, const struct cluster_status *o);
+void status_print(FILE *out, const json_t *o);
 /* With `by_host`, the lanes of a host share one row. */
-void status_print_nodes(FILE *out, const struct cluster_status *o, bool by_host);
-void status_print_groups(FILE *out, const struct cluster_status *o);
+void status_print_nodes(FILE *out, const json_t *o, bool by_host);
+void status_print_groups(FILE *out, const json_t *o);
 /* Prints the part of `synod status` about replicas that are moving between nodes, and about held
  * groups. Prints nothing if there are none. */
-void status_print_moves(FILE *out, const struct cluster_status *o);
+void status_print_moves(FILE *out, const json_t *o);
 /* Prints the times before which deleted data is gone, and what holds an erasure back. */
-void status_print_erasure(FILE *out, const struct status_erasure *e);
-/* Prints a one-line summary of the cross-group transactions in progress, if there are any. */
-void status_print_transactions(FILE *out, const struct cluster_status *o);
+void status_print_erasure(FILE *out, const json_t *erasure);
 
 #endif

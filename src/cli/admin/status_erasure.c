@@ -1,57 +1,60 @@
 /* The lines about erasure in the output of synod status and synod erase. */
+#include "base/date.h"
 #include "cli/admin/status.h"
 
-#include <string.h>
-#include <time.h>
+#define REMOVED_NODES_MAX 8 /* in the list */
 
-#define TIME_TEXT_SIZE 32
-
-static const char *time_text(int64_t ms, char out[TIME_TEXT_SIZE])
+static void print_time(FILE *out, const char *before, int64_t ms)
 {
-    struct tm t;
-    time_t seconds = (time_t)(ms / 1000);
-    if (!gmtime_r(&seconds, &t) || !strftime(out, TIME_TEXT_SIZE, "%F %T UTC", &t)) out[0] = 0;
-    return out;
+    char text[DATE_SIZE];
+    fprintf(out, "%s %s UTC", before, date_format(ms, DATE_UTC, text));
 }
 
-static void print_times(FILE *out, const struct status_erasure *e)
+static void print_times(FILE *out, const json_t *e)
 {
-    char text[TIME_TEXT_SIZE];
-    if (!e->erased_ms) {
+    if (!status_number(e, "erased_ms")) {
         fputs("no deleted data is known to be gone from the disks yet", out);
         return;
     }
-    fprintf(out, "data deleted before %s is gone from all nodes", time_text(e->erased_ms, text));
-    if (e->has_backup && e->backup_erased_ms)
-        fprintf(out, ", and before %s from the backup", time_text(e->backup_erased_ms, text));
-    else if (e->has_backup)
+    print_time(out, "data deleted before", status_number(e, "erased_ms"));
+    fputs(" is gone from all nodes", out);
+    if (status_number(e, "backup_erased_ms")) {
+        print_time(out, ", and before", status_number(e, "backup_erased_ms"));
+        fputs(" from the backup", out);
+    } else if (json_object_get(e, "backup_erased_ms")) {
         fputs(", but not yet from the backup", out);
-}
-
-static void print_obstacles(FILE *out, const struct status_erasure *e)
-{
-    char text[TIME_TEXT_SIZE];
-    for (const struct status_erasure_cause *c = e->cause; c < e->cause + e->cause_count; c++) {
-        fputs("  held back", out);
-        if (c->until_ms) fprintf(out, " until %s", time_text(c->until_ms + 999, text));
-        fprintf(out, ": %s\n", c->text);
     }
-    if (e->removed[0])
-        fprintf(out, "  not erased: the disks of the removed nodes %s\n", e->removed);
 }
 
-void status_print_erasure(FILE *out, const struct status_erasure *e)
+static void print_obstacles(FILE *out, const json_t *e)
 {
-    char text[TIME_TEXT_SIZE];
-    if (!e->state[0]) return;
+    size_t removed = status_count(e, "removed_nodes");
+    STATUS_EACH (c, e, "causes") {
+        fputs("  held back", out);
+        if (status_number(c, "until_ms"))
+            print_time(out, " until", status_number(c, "until_ms") + 999);
+        fprintf(out, ": %s\n", status_text(c, "text"));
+    }
+    STATUS_EACH (n, e, "removed_nodes")
+        if (n_at < REMOVED_NODES_MAX)
+            fprintf(out, "%s %lld (%s)",
+                    n_at ? "," : "  not erased: the disks of the removed nodes",
+                    status_number(n, "id"), status_text(n, "address"));
+    if (removed > REMOVED_NODES_MAX) fprintf(out, " and %zu more", removed - REMOVED_NODES_MAX);
+    if (removed) fputc('\n', out);
+}
+
+void status_print_erasure(FILE *out, const json_t *e)
+{
+    if (!*status_text(e, "state")) return;
     fputs("erasure: ", out);
     print_times(out, e);
-    if (strcmp(e->state, "running") == 0)
-        fprintf(out, "; an erasure is %lld %% done", (long long)e->percent);
-    else if (strcmp(e->state, "waiting") == 0)
+    if (status_is(e, "state", "running"))
+        fprintf(out, "; an erasure is %lld %% done", status_number(e, "percent"));
+    else if (status_is(e, "state", "waiting"))
         fputs("; an erasure is waiting", out);
-    else if (e->due_ms)
-        fprintf(out, "; the next erasure starts by %s", time_text(e->due_ms, text));
-    fputs(e->overdue ? ", and is overdue\n" : "\n", out);
+    else if (status_number(e, "due_ms"))
+        print_time(out, "; the next erasure starts by", status_number(e, "due_ms"));
+    fputs(status_flag(e, "overdue") ? ", and is overdue\n" : "\n", out);
     print_obstacles(out, e);
 }

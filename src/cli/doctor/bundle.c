@@ -54,7 +54,7 @@ static bool admits(json_t *object, const char *name, const json_t *value)
 {
     if (json_is_object(value) || json_is_array(value)) return is_listed(containers, name);
     if (!json_is_string(value) || is_listed(texts, name)) return true;
-    return strcmp(name, "text") == 0 && is_listed(event_kinds, survey_text(object, "kind"));
+    return strcmp(name, "text") == 0 && is_listed(event_kinds, status_text(object, "kind"));
 }
 
 /* Copies the members whose names are listed in `names`, or all if it is NULL. */

@@ -51,7 +51,9 @@ static bool write_bundle(const struct report *r, FILE *file, const char *path)
 static void print_json(const struct report *r)
 {
     json_t *all = json_pack("{s:s, s:o}", "state",
-                            r->survey->view.node_count ? r->survey->view.state : "unknown",
+                            status_count(r->survey->view, "nodes")
+                                ? status_text(status_cluster(r->survey->view), "state")
+                                : "unknown",
                             "findings", report_json(r, true));
     json_dumpf(all, stdout, JSON_INDENT(2));
     putchar('\n');

@@ -118,9 +118,10 @@ void report_print(const struct report *r, FILE *out)
     size_t answered = 0, critical = count_of(r, SEVERITY_CRITICAL),
            warnings = count_of(r, SEVERITY_WARNING);
     for (size_t i = 0; i < s->count; i++) answered += s->node[i]->contact == CONTACT_ANSWERED;
-    if (s->view.node_count)
-        fprintf(out, "cluster %s: state %s, %zu of %zu nodes answered\n\n", s->view.cluster,
-                s->view.state, answered, s->count);
+    if (status_count(s->view, "nodes"))
+        fprintf(out, "cluster %s: state %s, %zu of %zu nodes answered\n\n",
+                status_text(status_cluster(s->view), "id"),
+                status_text(status_cluster(s->view), "state"), answered, s->count);
     for (size_t i = 0; i < all.count; i++) print_entry(&all, &all.entry[i], out);
     const char *gaps = count_of(r, SEVERITY_UNCHECKED) ? "; some checks are incomplete" : "";
     if (critical || warnings)

@@ -11,19 +11,6 @@
 
 #define JOIN_MARGIN_MS 500
 
-int64_t survey_number(const json_t *object, const char *name)
-{
-    const json_t *value = json_object_get(object, name);
-    return json_is_string(value) ? strtoll(json_string_value(value), NULL, 10)
-                                 : json_integer_value(value);
-}
-
-const char *survey_text(const json_t *object, const char *name)
-{
-    const char *text = json_string_value(json_object_get(object, name));
-    return text ? text : "";
-}
-
 /* ---- replies as JSON ---- */
 
 static json_t *text_json(struct bytes text)
@@ -183,7 +170,7 @@ static void *visit_run(void *ctx)
         store_reply(n, p, r);
     }
     client_free(c);
-    if (strcmp(survey_text(n->part[PART_INFO], "redis_mode"), "sentinel") == 0)
+    if (strcmp(status_text(n->part[PART_INFO], "redis_mode"), "sentinel") == 0)
         node_reject(n, "this is a Sentinel port; give the node's client port to --at");
     return NULL;
 }
@@ -249,57 +236,53 @@ static void add_seeds(struct survey *s, const struct option_list *at)
     s->node[s->count++] = node_new(0, "127.0.0.1:6379");
 }
 
-static bool parse_view(const struct survey_node *n, struct cluster_status *view)
-{
-    char ignored[256], *text = n->part[PART_STATUS] ? json_dumps(n->part[PART_STATUS], 0) : NULL;
-    *view = (struct cluster_status){0};
-    bool good = text && status_parse(view, bytes_str(text), ignored, sizeof ignored);
-    free(text);
-    return good;
-}
-
 /* A node that is cut off sees an outage that the others do not have. */
-static int64_t view_rank(const struct cluster_status *view)
+static int64_t view_rank(const json_t *view)
 {
     int64_t rank = 0;
-    for (size_t i = 0; i < view->node_count; i++)
-        rank += view->node[i].up && strcmp(view->node[i].problem, "stalled") != 0;
-    for (size_t i = 0; i < view->group_count; i++)
-        rank += view->group[i].leader ? STATUS_NODES_MAX + 1 : 0;
-    return strcmp(view->state, "ok") == 0 || strcmp(view->state, "degraded") == 0
-               ? INT32_MAX + rank % (STATUS_NODES_MAX + 1)
+    STATUS_EACH (n, view, "nodes")
+        rank += status_flag(n, "up") && !status_is(n, "problem", "stalled");
+    STATUS_EACH (g, view, "groups") rank += status_number(g, "leader") ? NODE_POSITIONS + 1 : 0;
+    return status_is(status_cluster(view), "state", "ok") ||
+                   status_is(status_cluster(view), "state", "degraded")
+               ? INT32_MAX + rank % (NODE_POSITIONS + 1)
                : rank;
 }
 
 /* Among equal views, the best is that of a node with findings, and then of one with a backup. */
-static int64_t viewer_rank(const struct survey_node *n, const struct cluster_status *view)
+static int64_t viewer_rank(const struct survey_node *n)
 {
-    return 4 * view_rank(view) + 2 * (n->part[PART_FINDINGS] != NULL) + view->backup.enabled;
+    return 4 * view_rank(n->part[PART_STATUS]) + 2 * (n->part[PART_FINDINGS] != NULL) +
+           (json_object_get(survey_cluster(n), "backup") != NULL);
+}
+
+static bool is_of_viewed_cluster(const struct survey *s, const struct survey_node *n)
+{
+    return status_is(survey_cluster(n), "id", status_text(status_cluster(s->view), "id"));
 }
 
 /* Stays with the cluster of the first node that has a status. */
 static void choose_viewer(struct survey *s)
 {
-    status_free(&s->view);
+    json_decref(s->view);
+    s->view = NULL;
     s->viewer = NULL;
     for (size_t i = 0; i < s->count; i++) {
-        struct cluster_status view;
-        if (!parse_view(s->node[i], &view)) continue;
-        if (s->viewer && (viewer_rank(s->node[i], &view) <= viewer_rank(s->viewer, &s->view) ||
-                          (s->view.node_count && strcmp(view.cluster, s->view.cluster) != 0))) {
-            status_free(&view);
+        const struct survey_node *n = s->node[i];
+        if (!survey_cluster(n) || status_count(n->part[PART_STATUS], "nodes") > NODE_POSITIONS)
             continue;
-        }
-        status_free(&s->view);
-        s->view = view;
+        if (s->viewer && (viewer_rank(n) <= viewer_rank(s->viewer) ||
+                          (status_count(s->view, "nodes") && !is_of_viewed_cluster(s, n))))
+            continue;
+        json_decref(s->view);
+        s->view = json_incref(n->part[PART_STATUS]);
         s->viewer = s->node[i];
     }
 }
 
 static bool is_member(const struct survey *s, const struct survey_node *n, int64_t id)
 {
-    return survey_number(survey_cluster(n), "self") == id &&
-           strcmp(survey_text(survey_cluster(n), "id"), s->view.cluster) == 0;
+    return status_number(survey_cluster(n), "self") == id && is_of_viewed_cluster(s, n);
 }
 
 static int port_of(const char *address)
@@ -308,17 +291,17 @@ static int port_of(const char *address)
 }
 
 /* Nodes advertise their plaintext ports. The TLS port has the same offset on all of them. */
-static struct survey_node *member_new(const struct survey *s, const struct status_node *member)
+static struct survey_node *member_new(const struct survey *s, const json_t *member)
 {
     char shifted[OPTION_ADDRESS_MAX];
-    const struct status_node *self = status_find_node(&s->view, s->view.self);
+    const char *address = status_text(member, "address");
+    const json_t *self = status_find_self(s->view);
     int offset = self && client_variable("SYNOD_CACERT")
-                     ? port_of(s->viewer->address) - port_of(self->address)
+                     ? port_of(s->viewer->address) - port_of(status_text(self, "address"))
                      : 0;
     bool shifts =
-        offset &&
-        address_with_port(member->address, (uint32_t)(port_of(member->address) + offset), shifted);
-    return node_new(member->id, shifts ? shifted : member->address);
+        offset && address_with_port(address, (uint32_t)(port_of(address) + offset), shifted);
+    return node_new(status_number(member, "id"), shifts ? shifted : address);
 }
 
 /* Takes the seed that is this member out of s->node. Returns NULL if there is none. */
@@ -348,10 +331,10 @@ static void visit_members(struct survey *s, enum survey_part end, uint32_t timeo
     struct survey_node *all[SURVEY_NODES_MAX], *fresh[SURVEY_NODES_MAX];
     struct survey_node *templates[SURVEY_NODES_MAX];
     size_t count = 0, fresh_count = 0;
-    for (const struct status_node *m = s->view.node; m < s->view.node + s->view.node_count; m++) {
-        bool gone =
-            strcmp(m->state, "dead") == 0 && (status_find_node_at(&s->view, m->address) != m ||
-                                              !status_replica_count(&s->view, m->id));
+    STATUS_EACH (m, s->view, "nodes") {
+        bool gone = status_is(m, "status", "dead") &&
+                    (status_find_node_at(s->view, status_text(m, "address")) != m ||
+                     !status_replica_count(s->view, status_number(m, "id")));
         if (!gone) templates[count++] = member_new(s, m);
     }
     for (size_t i = 0; i < count; i++) {
@@ -390,7 +373,7 @@ static void keep_answering_seeds(struct survey *s)
     kept = 0;
     for (size_t i = 0; i < s->count; i++) {
         struct survey_node *n = s->node[i];
-        n->id = survey_number(n->part[PART_INFO], "node_id");
+        n->id = status_number(n->part[PART_INFO], "node_id");
         n->contact == CONTACT_ABSENT ? node_free(n) : (void)(s->node[kept++] = n);
     }
     s->count = kept;
@@ -403,7 +386,7 @@ void survey_run(struct survey *s, const struct survey_options *o)
     add_seeds(s, &o->at); /* may set the credentials of a local cluster */
     visit_all(s->node, s->count, 0, end, o->timeout_ms);
     choose_viewer(s);
-    if (!s->view.node_count) return keep_answering_seeds(s);
+    if (!status_count(s->view, "nodes")) return keep_answering_seeds(s);
     visit_members(s, end, o->timeout_ms);
     choose_viewer(s);
     /* A node that hangs may have done so only just before the survey. The cluster knows by now. */
@@ -416,5 +399,5 @@ void survey_run(struct survey *s, const struct survey_options *o)
 void survey_free(struct survey *s)
 {
     for (size_t i = 0; i < s->count; i++) node_free(s->node[i]);
-    status_free(&s->view);
+    json_decref(s->view);
 }

@@ -9,11 +9,13 @@
 #ifndef SYNOD_CLI_DOCTOR_SURVEY_H
 #define SYNOD_CLI_DOCTOR_SURVEY_H
 
+#include "base/node_id.h"
 #include "cli/admin/status_parse.h"
+#include "cli/options.h"
 
 #include <jansson.h>
 
-#define SURVEY_NODES_MAX STATUS_NODES_MAX
+#define SURVEY_NODES_MAX NODE_POSITIONS
 
 enum survey_part {
     PART_STATUS,   /* SYNOD STATUS */
@@ -52,10 +54,10 @@ struct survey {
     /* The members of the cluster, or the given addresses if no node has listed the members. */
     struct survey_node *node[SURVEY_NODES_MAX];
     size_t count;
-    /* The node that sees the most groups with a leader, and its view. NULL and empty if no node has
+    /* The node that sees the most groups with a leader, and its view. Both are NULL if no node has
      * sent its status. */
     const struct survey_node *viewer;
-    struct cluster_status view;
+    json_t *view;
 };
 
 struct survey_options {
@@ -69,11 +71,6 @@ struct survey_options {
 void survey_run(struct survey *s, const struct survey_options *o);
 void survey_free(struct survey *s);
 
-/* Returns the member `name` of `object` if it is a number or a string with a number, and otherwise
- * 0. `object` may be NULL. */
-int64_t survey_number(const json_t *object, const char *name);
-/* Returns the member `name` of `object` if it is a string, and otherwise "". */
-const char *survey_text(const json_t *object, const char *name);
 /* Returns the "cluster" object of the node's status, or NULL. */
 static inline json_t *survey_cluster(const struct survey_node *n)
 {

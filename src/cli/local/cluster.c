@@ -479,16 +479,15 @@ unsigned cluster_running(const struct cluster *c, unsigned except)
 static bool nodes_are_up(const struct cluster *c, unsigned observer, unsigned first, unsigned last)
 {
     char address[OPTION_ADDRESS_MAX], error[256];
-    struct cluster_status o;
     cluster_address(c, observer, address);
     struct client *client = client_connect(address, 1000, error, sizeof error);
-    bool fetched = client && status_fetch(&o, client, error, sizeof error), up = fetched;
+    json_t *o = client ? status_fetch(client, error, sizeof error) : NULL;
+    bool up = o;
     for (unsigned n = first; up && n <= last; n++) {
         cluster_address(c, n, address);
-        const struct status_node *row = status_find_node_at(&o, address);
-        up = c->removed[n] || (row && strcmp(row->state, "up") == 0);
+        up = c->removed[n] || status_is(status_find_node_at(o, address), "status", "up");
     }
-    if (fetched) status_free(&o);
+    json_decref(o);
     client_free(client);
     return up;
 }

@@ -302,20 +302,21 @@ static int node_start(struct cluster *c, unsigned n)
 
 /* Removes a node from the cluster. A node that is up is drained first. A node that is down is
  * declared dead, and its replicas are rebuilt on other nodes. */
-static int node_leave(struct client **client, const char *at, const struct status_node *row)
+static int node_leave(struct client **client, const char *at, const json_t *row)
 {
     int status = EXIT_DONE;
-    if (row->up) {
-        status = admin_call_ok(*client, "SYNOD NODE DRAIN %lld", (long long)row->id);
-        if (status == EXIT_DONE) status = admin_wait_until_drained(client, at, row->id);
+    if (status_flag(row, "up")) {
+        status = admin_call_ok(*client, "SYNOD NODE DRAIN %lld", status_number(row, "id"));
+        if (status == EXIT_DONE)
+            status = admin_wait_until_drained(client, at, status_number(row, "id"));
     }
-    return status == EXIT_DONE ? admin_remove_node(client, at, row->id) : status;
+    return status == EXIT_DONE ? admin_remove_node(client, at, status_number(row, "id")) : status;
 }
 
 static int node_remove(struct cluster *c, unsigned n)
 {
     char at[OPTION_ADDRESS_MAX], address[OPTION_ADDRESS_MAX];
-    struct cluster_status o;
+    json_t *o = NULL;
     unsigned via = cluster_running(c, n) ? cluster_running(c, n) : cluster_running(c, 0);
     if (!via)
         return cli_fail(
@@ -328,12 +329,12 @@ static int node_remove(struct cluster *c, unsigned n)
         client_free(client);
         return EXIT_FAILED;
     }
-    const struct status_node *row = status_find_node_at(&o, address);
+    const json_t *row = status_find_node_at(o, address);
     int status =
         row ? node_leave(&client, at, row)
             : cli_fail("the cluster has no member at %s; `synod node list` shows the members",
                        address);
-    status_free(&o);
+    json_decref(o);
     client_free(client);
     if (status == EXIT_DONE) status = cluster_forget(c, n);
     if (status == EXIT_DONE)

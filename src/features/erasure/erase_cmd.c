@@ -16,25 +16,27 @@ static const char usage[] =
     "status 1. The cluster then finishes by itself; `synod status` shows when it has.\n";
 
 /* Returns false after printing an error. Otherwise *o is the last status. */
-static bool follow(struct client **c, const char *at, int64_t requested_ms, bool waits,
-                   struct cluster_status *o)
+static bool follow(struct client **c, const char *at, int64_t requested_ms, bool waits, json_t **o)
 {
     struct progress_bar bar;
-    const struct status_erasure *e = &o->erasure;
     progress_begin(&bar, stdout, "erasing");
-    for (;; status_free(o), sleep_ms(POLL_INTERVAL_MS)) {
-        if (!admin_fetch_status(c, at, o)) break;
+    for (; admin_fetch_status(c, at, o); json_decref(*o), *o = NULL, sleep_ms(POLL_INTERVAL_MS)) {
+        const json_t *e = json_object_get(status_cluster(*o), "erasure");
+        int64_t known_ms = status_number(e, "requested_ms"),
+                erased_ms = status_number(e, "erased_ms");
         /* The correction of a wrong clock moves the request back. */
-        bool is_known = e->requested_ms >= requested_ms || e->now_ms < requested_ms - 5000;
-        bool is_done = is_known && e->erased_ms &&
-                       (e->erased_ms >= requested_ms || e->erased_ms >= e->requested_ms);
+        bool is_known =
+            known_ms >= requested_ms || status_number(e, "now_ms") < requested_ms - 5000;
+        bool is_done =
+            is_known && erased_ms && (erased_ms >= requested_ms || erased_ms >= known_ms);
         if (is_done) progress_update(&bar, 100, 100, "%s", "");
-        if (is_done || (is_known && !waits && strcmp(e->state, "waiting") == 0)) {
+        if (is_done || (is_known && !waits && status_is(e, "state", "waiting"))) {
             progress_end(&bar, is_done);
             return true;
         }
-        const char *cause = e->cause_count ? e->cause[0].text : "";
-        progress_update(&bar, (size_t)e->percent, 100, "%.*s", (int)strcspn(cause, ";,"), cause);
+        const char *cause = status_text(json_array_get(json_object_get(e, "causes"), 0), "text");
+        progress_update(&bar, (size_t)status_number(e, "percent"), 100, "%.*s",
+                        (int)strcspn(cause, ";,"), cause);
     }
     progress_end(&bar, false);
     return false;
@@ -42,7 +44,7 @@ static bool follow(struct client **c, const char *at, int64_t requested_ms, bool
 
 static int cmd_erase(int argc, char **argv)
 {
-    static struct cluster_status o;
+    json_t *o = NULL;
     char at[OPTION_ADDRESS_MAX] = "";
     bool feeds = false, waits = false;
     const struct option options[] = {
@@ -62,9 +64,10 @@ static int cmd_erase(int argc, char **argv)
     if (status == EXIT_DONE && !follow(&c, at, r->integer, waits, &o)) status = EXIT_FAILED;
     client_free(c);
     if (status != EXIT_DONE) return status;
-    status_print_erasure(stdout, &o.erasure);
-    bool is_waiting = strcmp(o.erasure.state, "waiting") == 0;
-    status_free(&o);
+    const json_t *erasure = json_object_get(status_cluster(o), "erasure");
+    status_print_erasure(stdout, erasure);
+    bool is_waiting = status_is(erasure, "state", "waiting");
+    json_decref(o);
     fflush(stdout);
     return is_waiting ? cli_fail("some deleted data remains; the cluster will erase it by itself "
                                  "as soon as it can")

@@ -79,7 +79,8 @@ static void describe_flush(const struct flush_event *f, struct buf *out)
         for (uint64_t dbs = f->dbs; dbs &= dbs - 1;) buf_printf(out, ",%d", __builtin_ctzll(dbs));
     }
     buf_printf(out, "%s; the restore point before it is %s",
-               f->is_certain ? "" : " (outcome unknown)", date_format(f->point_ms, DATE_EXACT, date));
+               f->is_certain ? "" : " (outcome unknown)",
+               date_format(f->point_ms, DATE_EXACT, date));
 }
 
 void event_log_flush(struct node *n, const struct flush_event *f)

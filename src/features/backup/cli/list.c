@@ -29,8 +29,8 @@ static void print_full(const struct catalog_full *f)
     snprintf(id, sizeof id, "%" PRIu64, f->id);
     snprintf(rows, sizeof rows, "%" PRIu64, f->base_rows);
     printf(ROW, id, date_format(f->began_ms, DATE_EXACT, began),
-           full_is_restorable(f) ? date_format(f->from_ms, DATE_EXACT, from) : "not restorable", rows,
-           backup_bytes_format(f->base_bytes, base), backup_bytes_format(f->log_bytes, log),
+           full_is_restorable(f) ? date_format(f->from_ms, DATE_EXACT, from) : "not restorable",
+           rows, backup_bytes_format(f->base_bytes, base), backup_bytes_format(f->log_bytes, log),
            f->encrypted ? "yes" : "no");
 }
 

@@ -20,7 +20,8 @@ static uint64_t show_expired(const struct catalog *c, struct retention retention
     uint64_t bytes = 0;
     for (const struct catalog_full *f = fulls; f < fulls + expired; f++) {
         printf("%s full backup %" PRIu64 " of %s (%s with its log).\n",
-               dry_run ? "Would prune" : "Pruning", f->id, date_format(f->began_ms, DATE_EXACT, began),
+               dry_run ? "Would prune" : "Pruning", f->id,
+               date_format(f->began_ms, DATE_EXACT, began),
                backup_bytes_format(f->base_bytes + f->log_bytes, size));
         bytes += f->base_bytes + f->log_bytes;
     }

@@ -57,7 +57,8 @@ static int show_status(const struct standby_args *a)
         info_text_copy(r->text, "standby_summary", summary, sizeof summary);
         printf("role: %s\n%s\n", s.role, is_down ? outdated : summary);
         if (s.point_ms && strcmp(s.role, "standby") == 0)
-            printf("It has the primary's writes up to %s.\n", date_format(s.point_ms, DATE_EXACT, time));
+            printf("It has the primary's writes up to %s.\n",
+                   date_format(s.point_ms, DATE_EXACT, time));
         if (is_down && *s.error) printf("Last error: %s\n", s.error);
     }
     client_free(c);

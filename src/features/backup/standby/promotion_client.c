@@ -252,8 +252,7 @@ static void decide_planned(struct promotion *p, const struct promotion_status *s
 
 static void report_refusal(struct promotion *p, const struct promotion_status *s)
 {
-    char newest[DATE_SIZE], own[DATE_SIZE],
-        loss[200] = "this standby's data is incomplete";
+    char newest[DATE_SIZE], own[DATE_SIZE], loss[200] = "this standby's data is incomplete";
     if (s->point_ms)
         (void)snprintf(loss, sizeof loss,
                        "this standby has stopped at %s, and the backup may have later writes",

@@ -30,8 +30,8 @@ void job_print(const struct job_view *v, FILE *out)
     put_named(out, "id", v->id);
     put_named(out, "state", v->state);
     put_named(out, "error", v->error);
-    fprintf(out, "%-10s %s, took %.1f s\n", "submitted", date_format(v->submitted_ms, DATE_LOCAL, when),
-            (double)v->spent_ms / 1000);
+    fprintf(out, "%-10s %s, took %.1f s\n", "submitted",
+            date_format(v->submitted_ms, DATE_LOCAL, when), (double)v->spent_ms / 1000);
     fprintf(out, "%-10s %lld of %lld maps, %lld of %lld reduces; %lld running, %lld failed\n",
             "tasks", (long long)v->maps_done, (long long)v->maps, (long long)v->reduces_done,
             (long long)v->reduces, (long long)v->running, (long long)v->failures);
@@ -57,8 +57,9 @@ bool job_print_list(const struct client_reply *list, FILE *out)
         snprintf(maps, sizeof maps, "%lld/%lld", (long long)v.maps_done, (long long)v.maps);
         snprintf(reduces, sizeof reduces, "%lld/%lld", (long long)v.reduces_done,
                  (long long)v.reduces);
-        fprintf(out, "%-10s  %-19s  %8.1f  %11s  %11s  ", v.state, date_format(v.submitted_ms, DATE_LOCAL, when),
-                (double)v.spent_ms / 1000, maps, reduces);
+        fprintf(out, "%-10s  %-19s  %8.1f  %11s  %11s  ", v.state,
+                date_format(v.submitted_ms, DATE_LOCAL, when), (double)v.spent_ms / 1000, maps,
+                reduces);
         put(out, v.name);
         if (v.error[0]) {
             fputs(": ", out);
