@@ -241,8 +241,8 @@ TEST(a_group_moves_more_replicas_than_a_configuration_has_room_for)
     cluster_init(&c, 10, 1, 5);
     cluster_run(&c, 3000);
     const struct ring_group *row = &group_of(c.member[0].node, 0)->row;
-    struct bytes word[] = {BYTES("TARGET"), BYTES("0"), BYTES("6"), BYTES("7"),
-                           BYTES("8"),      BYTES("9"), BYTES("10")};
+    struct bytes word[] = {BYTES("RETARGET"), BYTES("0"), BYTES("0"), BYTES("6"),
+                           BYTES("7"),        BYTES("8"), BYTES("9"), BYTES("10")};
     assert_true(paxos_config_member(&row->config, 6) < 0);
     world_enter(c.w, 0);
     internal_send(c.member[0].node, "synod|map", &(struct cmd_args){word, COUNT_OF(word)},

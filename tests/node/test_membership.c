@@ -193,7 +193,7 @@ TEST(a_move_does_not_give_up_the_last_data_replica_while_that_seems_dead)
     assert_int_equal(cluster_leader(&c, 1), 1);
     client_check(client_open(&c, 0), "SYNOD SET dead-node-timeout-ms 1000", "+OK\r\n");
     cluster_kill(&c, 1);
-    struct bytes word[] = {BYTES("TARGET"), BYTES("1"), BYTES("2"), BYTES("3")};
+    struct bytes word[] = {BYTES("RETARGET"), BYTES("1"), BYTES("0"), BYTES("2"), BYTES("3")};
     world_enter(c.w, 0);
     internal_send(c.member[0].node, "synod|map", &(struct cmd_args){word, 4}, expect_no_error,
                   NULL);
