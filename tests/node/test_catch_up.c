@@ -559,6 +559,7 @@ TEST(a_replica_that_waits_for_a_snapshot_does_not_pin_the_wal_of_other_groups, C
     start(&f);
     write_values(&f, "{b}", 10, 10);
     await_caught_up(&f, 1);
+    cluster_run(&f.c, 1000); /* the flush of these values must not be the work that is slow */
     assert_int_equal(group_at_slot(node_at(&f, f.late), 3300)->id, 0); /* the slot of {b} */
     slow_down(&f, f.late, 60000, 60000);
     group_rebuild(group_at(&f, f.late), "a test");
