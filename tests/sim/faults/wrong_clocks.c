@@ -113,6 +113,13 @@ static void observe_host(struct wrong_clocks *c, uint32_t host)
     doubt(c);
 }
 
+/* The cluster then forms with a wrong time, however long its nodes wait for each other. */
+static bool are_most_initial_clocks_wrong(const struct wrong_clocks *c)
+{
+    struct node_set good = node_set_minus(host_set_below(c->s->initial_nodes), c->wrong);
+    return (uint32_t)node_set_count(good) <= c->s->initial_nodes / 2;
+}
+
 static void observe(void *ctx)
 {
     struct wrong_clocks *c = ctx;
@@ -122,6 +129,7 @@ static void observe(void *ctx)
     observe_members(c);
     observe_good_majority(c);
     if (!has_good_majority(c, node_set_all())) doubt(c);
+    c->in_doubt |= !c->bootstrapped_at && are_most_initial_clocks_wrong(c);
     for (uint32_t i = 0; i < s->nodes; i++) observe_host(c, i);
     if (c->in_doubt)
         world_log(s->w, s->clients_host, "wrong clocks may decide the time from now on");
