@@ -212,10 +212,10 @@ static uint64_t resident_now(const struct server *s)
 
 /* By default jemalloc returns free runs of 8 MiB to the kernel at once, so the next large value
  * causes a page fault for every page. The option that disables this does not affect the first
- * arena, which the event loop uses (findings/jemalloc-oversize-first-arena.sh), so allocator_tune
- * sets it there. A background thread is enabled because jemalloc otherwise releases memory only
- * during allocations, and an idle node would never shrink. All threads share one arena, because the
- * read threads would otherwise fragment the block cache over four arenas per CPU. */
+ * arena, which the event loop uses (tests/assumptions/jemalloc-oversize-first-arena.sh), so
+ * allocator_tune sets it there. A background thread is enabled because jemalloc otherwise releases
+ * memory only during allocations, and an idle node would never shrink. All threads share one arena,
+ * because the read threads would otherwise fragment the block cache over four arenas per CPU. */
 const char *malloc_conf = "narenas:1,oversize_threshold:0,max_background_threads:1";
 
 static void allocator_tune(void)

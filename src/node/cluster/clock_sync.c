@@ -39,7 +39,6 @@ static void compare_clocks(struct node *n)
     clock_compare(&n->clock, clocks, count, boot_ms(n));
     struct clock_reading own = clock_report(&n->clock, boot_ms(n));
     node_set_wall_ms(n, own.local_ms - own.correction_ms);
-    bootstrap_if_ready(n);
 }
 
 void clock_sync_request(struct peer *p)

@@ -186,6 +186,7 @@ bool peer_on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t ty
         return true;
     case WIRE_TIME_REPLY:
         if (c != p->out || !clock_sync_on_reply(p, payload)) break;
+        bootstrap_if_ready(n);
         return true;
     case WIRE_COMMAND:
         if (!on_commands(n, p, c, payload, whole)) break;

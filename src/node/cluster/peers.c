@@ -160,7 +160,7 @@ static bool is_replaced_leader(const struct peer *p)
 }
 
 /* Returns false if a connected node has the address. Each HELLO sent there would close that node's
- * connection (seed 700442). */
+ * connection. */
 static bool is_address_free(const struct node *n, const char *address)
 {
     NODE_FOR_EACH (n, i)
@@ -244,6 +244,7 @@ void peers_tick(struct node *n)
     heartbeats_tick(n, state);
     clock_sync_tick(n, state);
     if (!state) return;
+    bootstrap_if_ready(n);
     send_states(n);
     t->state_at = n->now + STATE_INTERVAL;
     /* Each change of the map makes all nodes send a report to all others. */

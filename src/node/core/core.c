@@ -150,6 +150,12 @@ const char *node_client_address(const struct node *n, uint16_t id)
     return p && p->client[0] ? p->client : p ? node_row(n, id)->client : n->advertised.client;
 }
 
+uint8_t node_cluster_version_max(const struct node *n)
+{
+    return n->config.hold_cluster_version ? node_cluster_version_needed(n)
+                                          : node_release_version(n);
+}
+
 uint8_t node_cluster_version_common(const struct node *n)
 {
     uint8_t version = node_cluster_version_max(n);

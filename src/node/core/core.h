@@ -242,11 +242,7 @@ static inline uint8_t node_cluster_version_needed(const struct node *n)
 /* Returns the highest cluster version that this node offers to other nodes. With
  * --hold-cluster-version it offers no more than it needs, so that the cluster does not upgrade its
  * formats. */
-static inline uint8_t node_cluster_version_max(const struct node *n)
-{
-    return n->config.hold_cluster_version ? node_cluster_version_needed(n)
-                                          : node_release_version(n);
-}
+uint8_t node_cluster_version_max(const struct node *n);
 /* Returns the highest cluster version that this node and all nodes that have connected support. */
 uint8_t node_cluster_version_common(const struct node *n);
 /* Returns the cluster version, which determines the wire and disk format features that may be used.

@@ -7,6 +7,7 @@
 #include "base/list.h"
 #include "base/timer.h"
 #include "node/router/router.h"
+#include "node/wire/caller.h"
 #include "redis/command/message.h"
 #include "shard/lock_table.h"
 
