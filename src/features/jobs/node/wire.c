@@ -8,6 +8,7 @@
  *   FETCH   partition  offset
  *   PIECE   status:1  partition  offset  piece (the rest) */
 #include "features/jobs/node/internal.h"
+#include "base/codec.h"
 #include "features/jobs/task/task_run.h"
 
 #define REPORT_HAS_LOG 0x80
@@ -31,117 +32,73 @@ struct job_input job_input_get(struct bytes inputs, uint32_t map)
 
 /* ---- encoding ---- */
 
-static void put_start(struct buf *out, const struct job_msg *m)
+static void start_codec(struct codec *c, struct job_msg *m)
 {
-    buf_varint(out, m->maps);
-    buf_varint(out, m->reduces);
-    buf_varint(out, m->snapshot);
-    buf_varint(out, m->slot_lo);
-    buf_varint(out, m->slot_hi);
-    buf_blob(out, m->spec);
-    buf_append_bytes(out, m->inputs);
+    codec_varint(c, &m->maps, JOB_TASKS_MAX);
+    codec_varint(c, &m->reduces, JOB_TASKS_MAX);
+    codec_varint(c, &m->snapshot, UINT64_MAX);
+    codec_varint(c, &m->slot_lo, SLOT_COUNT);
+    codec_varint(c, &m->slot_hi, SLOT_COUNT);
+    codec_blob(c, &m->spec, JOB_SPEC_MAX);
+    codec_bytes(c, &m->inputs, m->task < m->maps ? 0 : (size_t)m->maps * JOB_INPUT_BYTES);
+    codec_require(c, m->task < m->maps + m->reduces);
+    codec_require(c, !m->slot_hi || m->slot_lo < m->slot_hi);
 }
 
-static void put_report(struct buf *out, const struct job_msg *m)
+static void report_codec(struct codec *c, struct job_msg *m)
 {
-    buf_u8(out, m->status | (m->log.size ? REPORT_HAS_LOG : 0));
-    buf_varint(out, m->records);
-    buf_varint(out, m->bytes);
-    buf_varint(out, m->input);
-    buf_varint(out, m->winner.epoch);
-    buf_varint(out, m->winner.number);
-    if (m->log.size) buf_blob(out, m->log);
-    buf_append_bytes(
-        out, bytes_of(m->text.data, m->text.size < JOB_TEXT_MAX ? m->text.size : JOB_TEXT_MAX));
+    uint8_t status = m->status | (m->log.size ? REPORT_HAS_LOG : 0);
+    codec_u8(c, &status, UINT8_MAX);
+    if (c->in) m->status = status & (REPORT_HAS_LOG - 1);
+    codec_require(c, m->status <= JOB_REPORT_LOST);
+    codec_varint(c, &m->records, UINT64_MAX);
+    codec_varint(c, &m->bytes, UINT64_MAX);
+    codec_varint(c, &m->input, JOB_TASKS_MAX - 1);
+    codec_varint(c, &m->winner.epoch, UINT64_MAX);
+    codec_varint(c, &m->winner.number, UINT32_MAX);
+    if (status & REPORT_HAS_LOG) codec_blob(c, &m->log, TASK_LOG_MAX);
+    codec_rest(c, &m->text, JOB_TEXT_MAX);
 }
 
-void job_msg_put(struct buf *out, const struct job_msg *m)
+static void fetch_codec(struct codec *c, struct job_msg *m)
 {
-    buf_u8(out, m->type);
-    buf_u64(out, m->job);
-    buf_varint(out, m->epoch);
-    buf_varint(out, m->task);
-    buf_varint(out, m->number);
+    if (m->type == JOB_MSG_PIECE) codec_u8(c, &m->status, JOB_PIECE_LOST);
+    codec_varint(c, &m->partition, JOB_PARTITIONS_MAX - 1);
+    codec_varint(c, &m->offset, UINT64_MAX);
+    if (m->type == JOB_MSG_PIECE) codec_rest(c, &m->piece, JOB_PIECE_BYTES);
+}
+
+static void message_codec(struct codec *c, struct job_msg *m)
+{
+    codec_u8(c, &m->type, UINT8_MAX);
+    codec_u64(c, &m->job);
+    codec_varint(c, &m->epoch, UINT64_MAX);
+    codec_varint(c, &m->task, JOB_TASKS_MAX - 1);
+    codec_varint(c, &m->number, UINT32_MAX);
     switch (m->type) {
-    case JOB_MSG_START: put_start(out, m); break;
-    case JOB_MSG_REPORT: put_report(out, m); break;
-    case JOB_MSG_PIECE: buf_u8(out, m->status); /* fall through */
+    case JOB_MSG_START: start_codec(c, m); break;
+    case JOB_MSG_REPORT: report_codec(c, m); break;
     case JOB_MSG_FETCH:
-        buf_varint(out, m->partition);
-        buf_varint(out, m->offset);
-        if (m->type == JOB_MSG_PIECE) buf_append_bytes(out, m->piece);
-        break;
-    default: break;
-    }
-}
-
-/* ---- decoding ---- */
-
-static struct bytes rest(struct reader *r, size_t max)
-{
-    if (reader_remaining(r) > max) r->bad = true;
-    return r->bad ? (struct bytes){0} : reader_take(r, reader_remaining(r));
-}
-
-static void get_start(struct reader *r, struct job_msg *m)
-{
-    m->maps = (uint32_t)reader_bounded(r, JOB_TASKS_MAX);
-    m->reduces = (uint32_t)reader_bounded(r, JOB_TASKS_MAX);
-    m->snapshot = reader_varint(r);
-    m->slot_lo = (uint16_t)reader_bounded(r, SLOT_COUNT);
-    m->slot_hi = (uint16_t)reader_bounded(r, SLOT_COUNT);
-    m->spec = reader_blob(r);
-    m->inputs = rest(r, (size_t)JOB_TASKS_MAX * JOB_INPUT_BYTES);
-    bool reduces = m->task >= m->maps;
-    if (m->task >= m->maps + m->reduces || m->spec.size > JOB_SPEC_MAX ||
-        m->inputs.size != (reduces ? (size_t)m->maps * JOB_INPUT_BYTES : 0) ||
-        (m->slot_hi && m->slot_lo >= m->slot_hi))
-        r->bad = true;
-}
-
-static void get_report(struct reader *r, struct job_msg *m)
-{
-    uint8_t status = reader_u8(r);
-    m->status = status & (uint8_t)~REPORT_HAS_LOG;
-    m->records = reader_varint(r);
-    m->bytes = reader_varint(r);
-    m->input = (uint32_t)reader_bounded(r, JOB_TASKS_MAX - 1);
-    m->winner.epoch = reader_varint(r);
-    m->winner.number = (uint32_t)reader_bounded(r, UINT32_MAX);
-    if (status & REPORT_HAS_LOG) m->log = reader_blob(r);
-    m->text = rest(r, JOB_TEXT_MAX);
-    if (m->status > JOB_REPORT_LOST || m->log.size > TASK_LOG_MAX) r->bad = true;
-}
-
-static void get_fetch(struct reader *r, struct job_msg *m)
-{
-    if (m->type == JOB_MSG_PIECE) m->status = reader_u8(r);
-    m->partition = (uint32_t)reader_bounded(r, JOB_PARTITIONS_MAX - 1);
-    m->offset = reader_varint(r);
-    if (m->type == JOB_MSG_PIECE) m->piece = rest(r, JOB_PIECE_BYTES);
-    if (m->status > JOB_PIECE_LOST) r->bad = true;
-}
-
-bool job_msg_get(struct bytes payload, struct job_msg *m)
-{
-    struct reader r = reader_of(payload);
-    *m = (struct job_msg){.type = reader_u8(&r)};
-    m->job = reader_u64(&r);
-    m->epoch = reader_varint(&r);
-    m->task = (uint32_t)reader_bounded(&r, JOB_TASKS_MAX - 1);
-    m->number = (uint32_t)reader_bounded(&r, UINT32_MAX);
-    switch (m->type) {
-    case JOB_MSG_START: get_start(&r, m); break;
-    case JOB_MSG_REPORT: get_report(&r, m); break;
-    case JOB_MSG_FETCH:
-    case JOB_MSG_PIECE: get_fetch(&r, m); break;
+    case JOB_MSG_PIECE: fetch_codec(c, m); break;
     case JOB_MSG_KILL:
     case JOB_MSG_FENCE:
     case JOB_MSG_DROP:
     case JOB_MSG_ACK: break;
-    default: return false;
+    default: codec_require(c, false);
     }
-    return !r.bad && reader_remaining(&r) == 0;
+    codec_end(c);
+}
+
+void job_msg_put(struct buf *out, const struct job_msg *m)
+{
+    struct job_msg cut = *m;
+    cut.text.size = u64_min(m->text.size, JOB_TEXT_MAX);
+    CODEC_WRITE(message_codec, &cut, out);
+}
+
+bool job_msg_get(struct bytes payload, struct job_msg *m)
+{
+    return CODEC_DECODE(message_codec, m, payload);
 }
 
 /* ---- routing ---- */

@@ -1,6 +1,7 @@
 /* Encoding of job messages. Messages survive a round trip, and truncated or invalid ones are
  * rejected. */
 #include "test.h"
+#include "base/assert_scope.h"
 #include "base/prng.h"
 #include "features/jobs/node/jobs.h"
 
@@ -86,13 +87,24 @@ TEST(a_long_text_is_truncated)
     buf_deinit(&b);
 }
 
+struct writing {
+    struct job_msg message;
+    struct buf out;
+};
+
+static void put(void *ctx)
+{
+    struct writing *a = ctx;
+    job_msg_put(&a->out, &a->message);
+}
+
+/* The writer and the reader apply the same rules. */
 static void expect_rejected(struct job_msg m)
 {
-    struct buf b = {0};
-    struct job_msg got;
-    job_msg_put(&b, &m);
-    assert_false(job_msg_get(buf_bytes(&b), &got));
-    buf_deinit(&b);
+    struct writing a = {m};
+    struct assert_failure failure;
+    assert_false(assert_try(put, &a, &failure));
+    buf_deinit(&a.out);
 }
 
 TEST(out_of_range_fields_are_rejected)
@@ -110,6 +122,20 @@ TEST(out_of_range_fields_are_rejected)
     expect_rejected((struct job_msg){.type = JOB_MSG_PIECE + 1});
     expect_rejected((struct job_msg){.type = 0});
     buf_deinit(&inputs);
+}
+
+TEST(the_reader_rejects_a_status_or_partition_beyond_its_bound)
+{
+    SCOPED_BUF b = {0};
+    struct job_msg m = {
+        .type = JOB_MSG_PIECE, .status = JOB_PIECE_LOST, .partition = JOB_PARTITIONS_MAX - 1};
+    job_msg_put(&b, &m);
+    for (size_t at = 12; at <= 14; at += 2) { /* the status, and the partition's high byte */
+        assert_true(job_msg_get(buf_bytes(&b), &m));
+        b.data[at]++;
+        assert_false(job_msg_get(buf_bytes(&b), &m));
+        b.data[at]--;
+    }
 }
 
 TEST(truncated_or_corrupted_messages_cause_no_out_of_bounds_read)
