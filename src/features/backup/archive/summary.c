@@ -1,6 +1,6 @@
 #include "features/backup/archive/summary.h"
 
-#include "base/array.h"
+#include "base/codec.h"
 #include "base/mem.h"
 
 #define SPAN_STATE_WORDS (sizeof(struct span_state) / sizeof(uint64_t))
@@ -309,37 +309,22 @@ void summary_skip_to(struct summary *s, uint64_t number)
 
 /* ---- checkpoints ---- */
 
-static void full_encode(const struct catalog_full *f, struct buf *out)
+static void full_codec(struct codec *c, struct catalog_full *f, uint64_t last_index)
 {
-    const uint64_t fields[] = {f->id,
-                               f->completed_index,
-                               f->ticket_min,
-                               (uint64_t)f->began_ms,
-                               (uint64_t)f->completed_ms,
-                               (uint64_t)f->from_ms,
-                               (uint64_t)(f->to_ms + 1),
-                               f->base_ts_min,
-                               f->base_bytes,
-                               f->base_rows,
-                               f->log_bytes,
-                               f->encrypted};
-    for (size_t i = 0; i < COUNT_OF(fields); i++) buf_varint(out, fields[i]);
-}
-
-static void full_decode(struct reader *r, uint64_t last_index, struct catalog_full *f)
-{
-    f->id = reader_bounded(r, last_index);
-    f->completed_index = reader_bounded(r, last_index);
-    f->ticket_min = reader_bounded(r, f->id);
-    f->began_ms = (int64_t)reader_varint(r);
-    f->completed_ms = (int64_t)reader_varint(r);
-    f->from_ms = (int64_t)reader_bounded(r, MS_MAX);
-    f->to_ms = (int64_t)reader_bounded(r, MS_MAX + 1) - 1;
-    f->base_ts_min = reader_varint(r);
-    f->base_bytes = reader_varint(r);
-    f->base_rows = reader_varint(r);
-    f->log_bytes = reader_varint(r);
-    f->encrypted = reader_bounded(r, 1);
+    codec_varint(c, &f->id, last_index);
+    codec_varint(c, &f->completed_index, last_index);
+    codec_varint(c, &f->ticket_min, f->id);
+    codec_varint(c, &f->began_ms, UINT64_MAX);
+    codec_varint(c, &f->completed_ms, UINT64_MAX);
+    codec_time(c, &f->from_ms, MS_MAX);
+    int64_t end_ms = f->to_ms + 1;
+    codec_time(c, &end_ms, MS_MAX + 1);
+    if (c->in) f->to_ms = end_ms - 1;
+    codec_varint(c, &f->base_ts_min, UINT64_MAX);
+    codec_varint(c, &f->base_bytes, UINT64_MAX);
+    codec_varint(c, &f->base_rows, UINT64_MAX);
+    codec_varint(c, &f->log_bytes, UINT64_MAX);
+    codec_varint(c, &f->encrypted, 1);
 }
 
 void summary_encode(const struct summary *s, uint64_t cluster, struct buf *out)
@@ -352,9 +337,10 @@ void summary_encode(const struct summary *s, uint64_t cluster, struct buf *out)
     buf_varint(out, s->gaps);
     buf_varint(out, s->floor.index);
     buf_varint(out, s->floor.ticket);
-    full_encode(&s->pending, out);
+    CODEC_WRITE(full_codec, &s->pending, out, s->last_index);
     buf_varint(out, s->full_count);
-    for (uint32_t i = 0; i < s->full_count; i++) full_encode(&s->fulls[i], out);
+    for (uint32_t i = 0; i < s->full_count; i++)
+        CODEC_WRITE(full_codec, &s->fulls[i], out, s->last_index);
     for (uint32_t i = 0; i < s->spans.count; i++) {
         uint64_t words[SPAN_STATE_WORDS];
         memcpy(words, &s->spans.at[i].state, sizeof words);
@@ -366,12 +352,12 @@ void summary_encode(const struct summary *s, uint64_t cluster, struct buf *out)
 
 static void decode_fulls(struct reader *r, struct summary *s)
 {
-    full_decode(r, s->last_index, &s->pending);
+    CODEC_READ(full_codec, &s->pending, r, s->last_index);
     s->full_count = (uint32_t)reader_bounded(r, CATALOG_FULLS_MAX - (s->pending.id != 0));
     if (s->full_count) s->fulls = mem_alloc(s->full_count * sizeof *s->fulls);
     for (uint32_t i = 0; i < s->full_count; i++) {
         struct catalog_full *f = &s->fulls[i];
-        full_decode(r, s->last_index, f);
+        CODEC_READ(full_codec, f, r, s->last_index);
         if (f->id < s->floor.index || f->completed_index < f->id || (i && f->id <= f[-1].id))
             r->bad = true;
     }
