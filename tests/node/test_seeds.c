@@ -137,6 +137,27 @@ TEST(a_disk_that_is_lost_before_the_first_map_is_replaced)
     }
 }
 
+TEST(a_voter_whose_disk_returns_to_the_time_before_it_joined_joins_again)
+{
+    struct deployment d;
+    deployment_init(&d, 3);
+    await_whole(&d);
+    check(&d, 0, "SET k v", "+OK\r\n");
+    lose_disk(&d, 2);
+    cluster_start(&d.c, 2);
+    crash(&d, 2);
+    cluster_copy_disk(&d.c, 2);
+    await_whole(&d);
+    assert_int_equal(node_id(d.c.member[2].node), 4);
+    crash(&d, 2);
+    cluster_restore_disk(&d.c, 2);
+    run(&d, 5000);
+    await_whole(&d);
+    assert_int_equal(node_id(d.c.member[2].node), 5);
+    check(&d, 2, "GET k", "$1\r\nv\r\n");
+    cluster_deinit(&d.c);
+}
+
 /* A silent fourth seed prolongs the rounds of the second. The others therefore dial it as members
  * while it still holds their earlier answers. */
 TEST(an_initial_seed_takes_its_replicas_although_it_could_join)

@@ -203,6 +203,8 @@ void seeds_on_probe(struct node *n, struct io_conn *c, struct bytes payload);
 void seeds_on_contact(struct node *n, struct bytes address);
 /* Returns the peer address of a member to join through, or "" if none is known. */
 const char *seeds_join_address(const struct node *n);
+/* Returns true if the seeds' answers show that this is none of the cluster's initial nodes. */
+bool seeds_is_latecomer(const struct node *n);
 
 /* ---- checking this node's own health (health.c) ---- */
 /* Checks this node's write-ahead log latency, connectivity, free disk space and clock. While the

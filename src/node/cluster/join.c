@@ -40,8 +40,7 @@ static void retry_later(struct joining *j, const char *why)
     node_log(n, LOG_LEVEL_WARN, "joining through %s: %s; retrying", j->address, why);
 }
 
-/* Returns true if a group counts on the vote of a node that has not taken part yet. */
-static bool is_initial_voter(const struct wire_joined *w)
+static bool is_voter(const struct wire_joined *w)
 {
     struct ring_row row;
     for (struct reader r = reader_of(w->rows); reader_remaining(&r) && !r.bad;) {
@@ -69,9 +68,10 @@ static const char *on_joined(struct node *n, struct bytes payload)
                    (unsigned long long)w.cluster);
         return "the address belongs to another cluster";
     }
-    /* By joining, it would discard any restored rows, and never create its replicas. */
-    if (!n->identity.node && is_initial_voter(&w))
-        return "this is an initial node, so it needs an answer from another one among its --seeds";
+    /* By joining, an initial node would discard any restored rows, and never create its replicas.
+     * Any other voter without an id has a rolled-back disk, which its peers will detect. */
+    if (!n->identity.node && is_voter(&w) && !seeds_is_latecomer(n))
+        return "this may be an initial node, so it needs an answer from the first of its --seeds";
     if (!colocation_adopt(n, w.rows)) return "--colocate differs from the cluster's rules";
     int error = n->identity.node ? 0 : restored_discard(n);
     if (error) return strerror(-error);
@@ -94,8 +94,9 @@ static const char *on_joined(struct node *n, struct bytes payload)
     id.bootstrapped = true;
     error = ring_save_now(n);
     if (!error) error = identity_save(n->io, &id);
-    if (error) return strerror(-error);
     bool is_first_time = !n->identity.node;
+    if (error && is_first_time) n->identity.cluster = 0; /* only a member has one */
+    if (error) return strerror(-error);
     n->identity = id;
     node_log(n, LOG_LEVEL_INFO, "joined cluster %016llx as node %u", (unsigned long long)w.cluster,
              w.node);

@@ -30,6 +30,7 @@ struct probe {
     struct peer_auth auth;
     uint64_t disk; /* the seed's data directory id; 0: no answer in this round */
     bool witness, member;
+    bool lists_initial_nodes;
     uint8_t restored_node;                   /* as in struct wire_seed */
     char obstacle[RING_ADDRESS_BYTES + 128]; /* why this seed prevents bootstrapping, or empty */
 };
@@ -43,6 +44,7 @@ struct seeds {
     /* This node has answered the first seed since the round began. The first seed may rely on that
      * answer, so older answers must not make this node a member of an earlier cluster. */
     bool round_outdated;
+    bool is_latecomer;   /* the last round has shown that this is no initial node */
     uint64_t round_at;   /* the end of this round, or the start of the next */
     uint64_t contact_at; /* the last contact with a member; 0: none */
     uint64_t log_at;
@@ -91,6 +93,11 @@ void seeds_on_contact(struct node *n, struct bytes address)
 const char *seeds_join_address(const struct node *n)
 {
     return n->cluster.seeds ? n->cluster.seeds->through : "";
+}
+
+bool seeds_is_latecomer(const struct node *n)
+{
+    return n->cluster.seeds && n->cluster.seeds->is_latecomer;
 }
 
 bool seeds_outlast_removal(const struct node *n)
@@ -148,6 +155,7 @@ static void on_answer(struct probe *p, const struct wire_seed *answer)
     p->witness = answer->witness;
     p->restored_node = answer->restored_node;
     p->member = answer->cluster;
+    p->lists_initial_nodes = answer->initial_count;
     if (p->member)
         seeds_on_contact(n, bytes_str(p->address));
     else if (answer->knows_of_cluster)
@@ -248,6 +256,19 @@ static void choose_member(struct seeds *s)
     snprintf(s->through, sizeof s->through, "%s", address);
 }
 
+/* A member that lists the initial nodes has not listed this one. If no initial seed lists them, as
+ * in a cluster that began with one node, waiting cannot help either. */
+static bool is_latecomer(const struct seeds *s)
+{
+    bool all_are_members = true;
+    for (uint32_t i = 0; i < s->count; i++) {
+        const struct probe *p = &s->probe[i];
+        if (p->member && p->lists_initial_nodes) return true;
+        all_are_members &= p->member || is_self(p) || i >= s->initial_count;
+    }
+    return all_are_members;
+}
+
 /* Returns the first seed that prevents bootstrapping, or NULL. A seed after the initial ones need
  * not answer, because it may not exist yet. */
 static const struct probe *find_obstacle(const struct seeds *s)
@@ -337,6 +358,7 @@ static void round_end(struct seeds *s)
     s->in_round = false;
     s->round_at = n->now + ROUND_PAUSE + io_random(n->io) % ROUND_PAUSE;
     choose_member(s);
+    s->is_latecomer = is_latecomer(s);
     uint32_t wait_ms = n->config.seeds.wait_ms ? n->config.seeds.wait_ms : LISTEN_FIRST_MS;
     uint64_t listens_until = n->lifecycle.started_at + wait_ms * MS;
     if (s->through[0]) return;
