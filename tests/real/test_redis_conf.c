@@ -316,6 +316,16 @@ TEST(a_variable_that_differs_from_an_option_by_two_letters_is_only_a_warning)
     assert_non_null(strstr(p->o.redis.warning, "SYNOD_TEST_PORT"));
 }
 
+TEST(a_variable_that_names_other_nodes_is_not_ignored)
+{
+    char *variables[] = {"SYNOD_JOIN=a:1", "SYNOD_INITIAL_CLUSTER=a:1,b:1,c:1", NULL};
+    for (int i = 0; variables[i]; i++) {
+        const struct parsed *p = parse_in((char *[]){variables[i], NULL}, "", "--data d");
+        assert_int_equal(p->status, EXIT_USAGE);
+        assert_non_null(strstr(p->error, "set SYNOD_SEEDS"));
+    }
+}
+
 TEST(a_password_file_in_the_style_of_other_images_is_not_ignored)
 {
     char *variables[] = {"SYNOD_REQUIREPASS_FILE=secret", "SYNOD_PASSWORD_FILE=secret", NULL};

@@ -234,6 +234,11 @@ static int unknown_variable(struct redis_conf *r, const struct directive *d,
                              "environment, put it in a config file and set SYNOD_CONFIG",
                              d->label);
     }
+    /* Ignoring these would let each empty node form a cluster of its own. */
+    if (strcmp(d->name, "join") == 0 || strcmp(d->name, "initial-cluster") == 0)
+        return cli_usage(r->command,
+                         "the variable %s matches no option; set SYNOD_SEEDS to name other nodes",
+                         d->label);
     if (nearest->best && nearest->distance <= 1)
         return cli_usage(r->command, "the variable %s matches no option%s", d->label,
                          suggest_hint(nearest, "--"));
