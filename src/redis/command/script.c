@@ -226,12 +226,7 @@ static void load(struct view *v, const struct cmd_args *a, struct reply *out)
     } else if (!v->scripts || !v->scripts->compile(v->scripts, body, &error)) {
         buf_u8(&error, 0);
         reply_error(out, (const char *)error.data);
-    } else if (!script_store_add(v, bytes_of(sha, sizeof sha), body)) {
-        reply_failf(out, FAILURE_LIMIT,
-                    "loaded scripts are limited to %u MiB until `synod upgrade finish`; remove "
-                    "them with SCRIPT FLUSH, or run this script with EVAL",
-                    SCRIPT_ROWS_MAX >> 20);
-    } else {
+    } else if (script_store_add(v, bytes_of(sha, sizeof sha), body)) {
         reply_bulk(out, bytes_of(sha, sizeof sha));
     }
 }

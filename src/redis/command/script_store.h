@@ -13,8 +13,7 @@
 
 #include "redis/command/script.h"
 
-/* Stores a script of at most SCRIPT_CODE_MAX bytes, or moves it to the end of its queue. Also
- * returns false if the store is full and the cluster's version allows no queues. */
+/* Stores a script of at most SCRIPT_CODE_MAX bytes, or moves it to the end of its queue. */
 bool script_store_add(struct view *v, struct bytes sha, struct bytes body);
 bool script_store_clear(struct view *v);
 
