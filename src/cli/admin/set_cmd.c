@@ -172,6 +172,10 @@ static int upgrade(struct client *c, bool finishes)
     }
     if (version >= CLUSTER_VERSION)
         printf("The upgrade is finished; the cluster version is %lld.\n", (long long)version);
+    else if (version < CLUSTER_VERSION_MIN)
+        printf("The cluster version is %lld. It rises for good once a majority of the nodes runs "
+               "this release.\n",
+               (long long)version);
     else
         printf("The upgrade can still be rolled back. `synod upgrade finish` raises the cluster "
                "version from %lld to %s.\n",

@@ -133,7 +133,7 @@
     X(OPTIONS_UNLOCKED, CONFIGURATION, VIEW, \
       "Change the option on all nodes, or run `CONFIG RESET agreed-change`.") \
     X(UPGRADE_UNFINISHED, CONFIGURATION, VIEW, \
-      "Upgrade all nodes. Once you no longer need the way back, run `synod upgrade finish`.") \
+      "Upgrade all nodes, and follow `synod upgrade status` (docs/how-to/upgrade.md).") \
     \
     X(CLOCK_SKEW, CLOCKS, OWN, FIX_CLOCK) \
     X(CLOCK_WAS_AHEAD, CLOCKS, OWN, \
