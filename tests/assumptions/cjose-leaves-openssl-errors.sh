@@ -8,10 +8,7 @@
 #   RS256: right key: verified, TLS waits; other key: rejected, TLS fails
 #
 # Needs Debian 12's package archive, a C compiler, libssl-dev and libjansson-dev; changes nothing outside a temporary folder.
-set -eu
-here=$(mktemp -d)
-trap 'rm -rf "$here"' EXIT
-cd "$here"
+. "$(dirname "$0")/harness.sh"
 apt-get -q download libcjose-dev=0.6.2.1-1+deb12u2 >/dev/null 2>&1
 dpkg -x libcjose-dev_*.deb root
 cat >check.c <<'END'

@@ -6,10 +6,7 @@
 #   rows with x > 1: 2 in SELECT, 1 in WHERE, 2 in WHERE on a native copy
 #
 # Needs Python and pip; changes nothing outside a temporary folder.
-set -eu
-here=$(mktemp -d)
-trap 'rm -rf "$here"' EXIT
-cd "$here"
+. "$(dirname "$0")/harness.sh"
 python3 -m pip install --quiet --no-compile --target . duckdb==1.4.0 pyarrow==21.0.0 2>log || { cat log; exit 1; }
 cat >show.py <<'END'
 import duckdb, pyarrow as pa

@@ -8,12 +8,8 @@
 #   main thread 10, another thread 1, main thread after mallctl 1
 #
 # Needs Debian 12's package archive and a C compiler; changes nothing outside a temporary folder.
-set -eu
-here=$(mktemp -d)
-trap 'rm -rf "$here"' EXIT
-cd "$here"
-apt-get -q download libjemalloc2=5.3.0-1 libjemalloc-dev=5.3.0-1 >/dev/null 2>&1
-for package in *.deb; do dpkg -x "$package" root; done
+. "$(dirname "$0")/harness.sh"
+unpack libjemalloc2=5.3.0-1 libjemalloc-dev=5.3.0-1
 lib=$(dirname "$(find "$here/root" -name libjemalloc.so.2)")
 
 cat >main.c <<'END'

@@ -8,12 +8,8 @@
 #   HELLO 2 AUTH default secret: accepted
 #
 # Needs micromamba with conda-forge, and Python 3; changes nothing outside a temporary folder, and listens on the loopback port PORT.
-set -eu
+. "$(dirname "$0")/harness.sh"
 port=${PORT:-21310}
-here=$(mktemp -d)
-server=
-trap '[ -z "$server" ] || kill -9 $server; wait; rm -rf "$here"' EXIT
-cd "$here"
 micromamba create --yes --quiet --prefix "$here/root" --channel conda-forge kvrocks=2.14.0 >/dev/null
 printf 'port %s\nbind 127.0.0.1\ndir %s/data\nrequirepass secret\n' "$port" "$here" >conf
 root/bin/kvrocks -c conf >log 2>&1 &

@@ -9,10 +9,7 @@
 #
 # Needs Debian 12's package archive, gcc-aarch64-linux-gnu, qemu-system-arm and cpio; changes nothing
 # outside a temporary folder.
-set -eu
-here=$(mktemp -d)
-trap 'rm -rf "$here"' EXIT
-cd "$here"
+. "$(dirname "$0")/harness.sh"
 mkdir -p lists/partial
 touch status
 apt="apt-get -q -o APT::Architecture=arm64 -o APT::Architectures=arm64 -o Dir::State=$here

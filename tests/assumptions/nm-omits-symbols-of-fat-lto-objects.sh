@@ -10,10 +10,7 @@
 #   nm --target=default: calls count printf time
 #
 # Needs gcc and binutils; changes nothing outside a temporary folder.
-set -eu
-here=$(mktemp -d)
-trap 'rm -rf "$here"' EXIT
-cd "$here"
+. "$(dirname "$0")/harness.sh"
 
 cat >count.c <<'END'
 #include <stdio.h>

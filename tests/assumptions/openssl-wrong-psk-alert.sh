@@ -11,10 +11,7 @@
 #   3.6.5: right key: none; wrong key: 51; unknown identity: 40 (no suitable signature algorithm)
 #
 # Needs Debian 12's package archive and micromamba; changes nothing outside a temporary folder.
-set -eu
-here=$(mktemp -d)
-trap 'rm -rf "$here"' EXIT
-cd "$here"
+. "$(dirname "$0")/harness.sh"
 apt-get -q download openssl=3.0.20-1~deb12u2 libssl3=3.0.20-1~deb12u2 >/dev/null 2>&1
 for package in ./*.deb; do dpkg -x "$package" debian; done
 micromamba create -q -y -r "$here/root" -p "$here/conda" -c conda-forge openssl=3.6.5 >/dev/null

@@ -6,10 +6,7 @@
 #   1, 2, null filled with the mean: [1, 2, 1]; with NumPy: [1.0, 2.0, 1.5]; with Int64: TypeError; 1, 5 clipped to at least 1.5: [1, 5]
 #
 # Needs Python and pip; changes nothing outside a temporary folder.
-set -eu
-here=$(mktemp -d)
-trap 'rm -rf "$here"' EXIT
-cd "$here"
+. "$(dirname "$0")/harness.sh"
 python3 -m pip install --quiet --no-compile --target . pandas==3.1.2 pyarrow==27.0.0 2>log || { cat log; exit 1; }
 cat >show.py <<'END'
 import warnings, pandas as pd

@@ -6,10 +6,7 @@
 #   rows: 3 in the batch, 3 from a table of it, 0 from the batch, 0 in a scan with an index
 #
 # Needs Python and pip; changes nothing outside a temporary folder.
-set -eu
-here=$(mktemp -d)
-trap 'rm -rf "$here"' EXIT
-cd "$here"
+. "$(dirname "$0")/harness.sh"
 python3 -m pip install --quiet --no-compile --target . polars==2.2.0 pyarrow==27.0.0 2>log || { cat log; exit 1; }
 cat >show.py <<'END'
 import polars as pl, pyarrow as pa, pyarrow.dataset as ds

@@ -6,10 +6,7 @@
 #   type in Arrow: fixed_size_binary[8]; distinct values: 1 in Python, 2 in Arrow
 #
 # Needs Python and pip; changes nothing outside a temporary folder.
-set -eu
-here=$(mktemp -d)
-trap 'rm -rf "$here"' EXIT
-cd "$here"
+. "$(dirname "$0")/harness.sh"
 python3 -m pip install --quiet --no-compile --target . polars==2.2.0 pyarrow==27.0.0 2>log || { cat log; exit 1; }
 cat >show.py <<'END'
 import uuid, polars as pl, pyarrow as pa

@@ -6,10 +6,7 @@
 #   after a date, noon is 2026-01-31 and 5 is 1970-01-06; a date after noon is rejected
 #
 # Needs Python and pip; changes nothing outside a temporary folder.
-set -eu
-here=$(mktemp -d)
-trap 'rm -rf "$here"' EXIT
-cd "$here"
+. "$(dirname "$0")/harness.sh"
 python3 -m pip install --quiet --no-compile --target . pyarrow==27.0.0 2>log || { cat log; exit 1; }
 cat >show.py <<'END'
 import datetime, pyarrow as pa

@@ -6,10 +6,7 @@
 #   1e28: rejected; 4e28: 5971763307906153653662539256.8231788544; 255: rejected; 0xFF: -1
 #
 # Needs Python and pip; changes nothing outside a temporary folder.
-set -eu
-here=$(mktemp -d)
-trap 'rm -rf "$here"' EXIT
-cd "$here"
+. "$(dirname "$0")/harness.sh"
 python3 -m pip install --quiet --no-compile --target . pyarrow==27.0.0 2>log || { cat log; exit 1; }
 cat >show.py <<'END'
 import pyarrow as pa

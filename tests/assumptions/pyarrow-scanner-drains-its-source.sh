@@ -6,10 +6,7 @@
 #   batches pulled of 5000 after reading one: Scanner 5000, RecordBatchReader 1
 #
 # Needs Python and pip; changes nothing outside a temporary folder.
-set -eu
-here=$(mktemp -d)
-trap 'rm -rf "$here"' EXIT
-cd "$here"
+. "$(dirname "$0")/harness.sh"
 python3 -m pip install --quiet --no-compile --target . pyarrow==27.0.0 2>log || { cat log; exit 1; }
 cat >show.py <<'END'
 import time

@@ -8,10 +8,7 @@
 #   2.10.1: 0 short, 0 rejected
 #
 # Needs Python 3.10 and pip; changes nothing outside a temporary folder.
-set -eu
-here=$(mktemp -d)
-trap 'rm -rf "$here"' EXIT
-cd "$here"
+. "$(dirname "$0")/harness.sh"
 python3 -m pip install --quiet --no-cache-dir --target common cryptography==51.0.1 2>/dev/null
 cat >count.py <<'END'
 import jwt

@@ -6,10 +6,7 @@
 #   rows before a filtered query: 4, after it: 1; plans in two queries without pushFilters: 2
 #
 # Needs micromamba and conda-forge; changes nothing outside a temporary folder, and listens only on loopback.
-set -eu
-here=$(mktemp -d)
-trap 'rm -rf "$here"' EXIT
-cd "$here"
+. "$(dirname "$0")/harness.sh"
 micromamba create --yes --quiet --prefix "$here/env" --channel conda-forge pyspark=4.1.2 openjdk=21 python=3.12 >/dev/null
 cat >show.py <<'END'
 import uuid

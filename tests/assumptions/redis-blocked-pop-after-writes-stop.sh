@@ -8,26 +8,11 @@
 #   8.8.0: the client gets NOREPLICAS Not, and the list has 1 elements
 #
 # Needs Debian 12, micromamba and conda-forge; changes nothing outside a temporary folder, and listens on a socket there.
-set -eu
-here=$(mktemp -d)
-server=
-trap '[ -z "$server" ] || kill "$server"; rm -rf "$here"' EXIT
-cd "$here"
-micromamba create --yes --quiet --prefix "$here/env" --channel conda-forge redis-server=8.8.0 >/dev/null
-apt-get -q download redis-server=5:7.0.15-1~deb12u7 redis-tools=5:7.0.15-1~deb12u7 libjemalloc2 liblzf1 liblua5.1-0 lua-bitop lua-cjson libsystemd0 >/dev/null 2>&1
-for package in *.deb; do dpkg-deb -x "$package" old; done
-echo 'save ""' >redis.conf
-ask() { env/bin/redis-cli -s "$here/s" "$@"; }
-start() {
-    program=$1
-    shift
-    LD_LIBRARY_PATH=$(echo "$here"/old/usr/lib/*-linux-gnu) "$program" "$here/redis.conf" --port 0 --unixsocket "$here/s" --dir "$here" "$@" >log 2>&1 &
-    server=$!
-    for _ in $(seq 100); do [ "$(ask ping 2>&1)" = PONG ] && break; sleep 0.1; done
-}
-stop() { kill "$server"; wait "$server"; server=; }
+. "$(dirname "$0")/harness.sh"
+get_redis_8
+get_redis_7
 
-for program in old/usr/bin/redis-server env/bin/redis-server; do
+for program in root/usr/bin/redis-server env/bin/redis-server; do
     start $program
     ask blpop q 10 >popped &
     client=$!

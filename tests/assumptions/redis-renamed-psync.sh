@@ -8,18 +8,12 @@
 #   renamed: $
 #
 # Needs Debian 12's package archive and Python 3; changes nothing outside a temporary folder, and listens on loopback ports PORT and PORT+1.
-set -eu
+. "$(dirname "$0")/harness.sh"
 port=${PORT:-21290}
-here=$(mktemp -d)
-servers=
-trap '[ -z "$servers" ] || kill -9 $servers; wait; rm -rf "$here"' EXIT
-cd "$here"
-apt-get -q download redis-server=5:7.0.15-1~deb12u7 redis-tools=5:7.0.15-1~deb12u7 libjemalloc2 liblzf1 liblua5.1-0 lua-bitop lua-cjson libsystemd0 >/dev/null 2>&1
-for package in *.deb; do dpkg -x "$package" root; done
-LD_LIBRARY_PATH=$(find "$here/root" -name 'lib*.so*' -printf '%h\n' | sort -u | paste -sd:)
-export LD_LIBRARY_PATH
+get_redis_7
+export LD_LIBRARY_PATH="$lib"
 
-serve() { root/usr/bin/redis-server "$@" --bind 127.0.0.1 --save '' >>log 2>&1 & servers="$servers $!"; }
+serve() { root/usr/bin/redis-server "$@" --bind 127.0.0.1 --save '' >>log 2>&1 & server="$server $!"; }
 await() { for _ in $(seq 300); do root/usr/bin/redis-cli -p "$1" ping 2>&1 | grep -q PONG && return; sleep 0.1; done; return 1; }
 serve --port "$port"
 serve --port $((port + 1)) --dbfilename other.rdb --rename-command PSYNC other

@@ -6,18 +6,10 @@
 #   server: new; cached client: old
 #
 # Needs Debian 12's package archive and Rust 1.88; changes nothing outside a temporary folder, and listens on loopback port PORT.
-set -eu
+. "$(dirname "$0")/harness.sh"
 port=${PORT:-22954}
-here=$(mktemp -d)
-server=
-trap '[ -z "$server" ] || kill $server; wait; rm -rf "$here"' EXIT
-cd "$here"
-apt-get -q download redis-server=5:7.0.15-1~deb12u7 redis-tools=5:7.0.15-1~deb12u7 libjemalloc2 liblzf1 liblua5.1-0 lua-bitop lua-cjson libsystemd0 >/dev/null 2>&1
-for package in *.deb; do dpkg -x "$package" root; done
-libraries=$(find "$here/root" -name 'lib*.so*' -printf '%h\n' | sort -u | paste -sd:)
-LD_LIBRARY_PATH=$libraries root/usr/bin/redis-server --bind 127.0.0.1 --port "$port" --save '' >log 2>&1 &
-server=$!
-for _ in $(seq 100); do grep -q 'Ready to accept' log && break; sleep 0.1; done
+get_redis_7
+start root/usr/bin/redis-server --port "$port"
 
 cat >Cargo.toml <<'END'
 [package]

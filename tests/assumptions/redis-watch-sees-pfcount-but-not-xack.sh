@@ -10,17 +10,9 @@
 #   xgroup destroy s g: committed
 #
 # Needs micromamba and conda-forge; changes nothing outside a temporary folder, and listens on a socket there.
-set -eu
-here=$(mktemp -d)
-server=
-trap '[ -z "$server" ] || kill "$server"; rm -rf "$here"' EXIT
-cd "$here"
-micromamba create --yes --quiet --prefix "$here/env" --channel conda-forge redis-server=8.8.0 >/dev/null
-echo 'save ""' >redis.conf
-env/bin/redis-server "$here/redis.conf" --port 0 --unixsocket "$here/s" --dir "$here" >log 2>&1 &
-server=$!
-for _ in $(seq 100); do [ -S s ] && break; sleep 0.1; done
-ask() { env/bin/redis-cli -s "$here/s" "$@"; }
+. "$(dirname "$0")/harness.sh"
+get_redis_8
+start env/bin/redis-server
 
 { ask pfadd h a; ask xadd s 1 f v; ask xgroup create s g 0; } >/dev/null
 expect() {

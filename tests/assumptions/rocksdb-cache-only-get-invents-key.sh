@@ -16,26 +16,9 @@
 #     absent key, from disk: NotFound, 0 bytes
 #
 # Needs a C++ compiler and Debian 12's package archive; changes nothing outside a temporary folder.
-set -eu
-here=$(mktemp -d)
-trap 'rm -rf "$here"' EXIT
-cd "$here"
-apt-get -q download librocksdb-dev=7.8.3-2 librocksdb7.8=7.8.3-2 libgflags2.2=2.2.2-2 libsnappy1v5=1.1.9-3 >/dev/null
-for package in *.deb; do dpkg -x "$package" root; done
-lib=$(dirname "$(find "$here/root" -name 'librocksdb.so.7.8' | head -1)")
+. "$(dirname "$0")/harness.sh"
 
-cat >main.cc <<'CODE'
-#include <rocksdb/db.h>
-
-using namespace rocksdb;
-
-static void check(const Status &s)
-{
-    if (s.ok()) return;
-    fprintf(stderr, "%s\n", s.ToString().c_str());
-    exit(2);
-}
-
+build_with_rocksdb -fno-rtti <<'CODE'
 static std::string key(int number)
 {
     return "key" + std::to_string(100000 + number);
@@ -80,7 +63,6 @@ int main()
     }
 }
 CODE
-c++ -std=c++17 -fno-rtti -pthread -I "$here/root/usr/include" main.cc -o main -L "$lib" -l:librocksdb.so.7.8 -Wl,-rpath,"$lib" -Wl,--allow-shlib-undefined
 LD_LIBRARY_PATH=$lib ./main | tee said
 [ "$(grep -c 'cache only: Incomplete' said)" = 2 ] && [ "$(grep -c 'cache only: OK, 0 bytes' said)" = 2 ] ||
     { echo "the behaviour has changed"; exit 1; }

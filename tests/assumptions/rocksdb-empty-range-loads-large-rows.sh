@@ -8,26 +8,10 @@
 #   MiB pinned with the first keys in the index: 0
 #
 # Needs a C++ compiler and Debian 12's package archive; changes nothing outside a temporary folder.
-set -eu
-here=$(mktemp -d)
-trap 'rm -rf "$here"' EXIT
-cd "$here"
-apt-get -q download librocksdb-dev=7.8.3-2 librocksdb7.8=7.8.3-2 libgflags2.2=2.2.2-2 libsnappy1v5=1.1.9-3 >/dev/null
-for package in *.deb; do dpkg -x "$package" root; done
-lib=$(dirname "$(find "$here/root" -name 'librocksdb.so.7.8' | head -1)")
+. "$(dirname "$0")/harness.sh"
 
-cat >main.cc <<'CODE'
-#include <rocksdb/db.h>
+build_with_rocksdb -fno-rtti <<'CODE'
 #include <rocksdb/table.h>
-
-using namespace rocksdb;
-
-static void check(const Status &s)
-{
-    if (s.ok()) return;
-    fprintf(stderr, "%s\n", s.ToString().c_str());
-    exit(2);
-}
 
 int main(int, char **argv)
 {
@@ -55,7 +39,6 @@ int main(int, char **argv)
     delete db;
 }
 CODE
-c++ -std=c++17 -fno-rtti -pthread -I "$here/root/usr/include" main.cc -o main -L "$lib" -l:librocksdb.so.7.8 -Wl,-rpath,"$lib" -Wl,--allow-shlib-undefined
 partitioned=$(LD_LIBRARY_PATH=$lib ./main partitioned)
 first_keys=$(LD_LIBRARY_PATH=$lib ./main first-keys)
 echo "MiB pinned with a partitioned index: $partitioned"

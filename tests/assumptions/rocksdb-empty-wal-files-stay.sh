@@ -7,26 +7,9 @@
 #   WAL files after one more with a Put: 1
 #
 # Needs a C++ compiler and Debian 12's package archive; changes nothing outside a temporary folder.
-set -eu
-here=$(mktemp -d)
-trap 'rm -rf "$here"' EXIT
-cd "$here"
-apt-get -q download librocksdb-dev=7.8.3-2 librocksdb7.8=7.8.3-2 libgflags2.2=2.2.2-2 libsnappy1v5=1.1.9-3 >/dev/null
-for package in *.deb; do dpkg -x "$package" root; done
-lib=$(dirname "$(find "$here/root" -name 'librocksdb.so.7.8' | head -1)")
+. "$(dirname "$0")/harness.sh"
 
-cat >main.cc <<'CODE'
-#include <rocksdb/db.h>
-
-using namespace rocksdb;
-
-static void check(const Status &s)
-{
-    if (s.ok()) return;
-    fprintf(stderr, "%s\n", s.ToString().c_str());
-    exit(2);
-}
-
+build_with_rocksdb -fno-rtti <<'CODE'
 int main(int argc, char **)
 {
     DB *db;
@@ -44,7 +27,6 @@ int main(int argc, char **)
     delete db;
 }
 CODE
-c++ -std=c++17 -fno-rtti -pthread -I "$here/root/usr/include" main.cc -o main -L "$lib" -l:librocksdb.so.7.8 -Wl,-rpath,"$lib" -Wl,--allow-shlib-undefined
 for _ in $(seq 20); do LD_LIBRARY_PATH=$lib ./main; done
 ingested=$(find db -name '*.log' | wc -l)
 LD_LIBRARY_PATH=$lib ./main put

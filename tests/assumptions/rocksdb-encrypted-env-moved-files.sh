@@ -9,21 +9,13 @@
 #   move: ingest OK; Get OK; reopen Corruption: Sst file size mismatch: move/000008.sst. Size recorded in manifest 990, actual size 5086
 #
 # Needs g++ and Debian 12's package archive; changes nothing outside a temporary folder.
-set -eu
-here=$(mktemp -d)
-trap 'rm -rf "$here"' EXIT
-cd "$here"
-apt-get -q download librocksdb-dev=7.8.3-2 librocksdb7.8=7.8.3-2 libgflags2.2=2.2.2-2 libsnappy1v5=1.1.9-3 >/dev/null
-for package in *.deb; do dpkg -x "$package" root; done
-lib=$(dirname "$(find "$here/root" -name 'librocksdb.so.7.8' | head -1)")
+. "$(dirname "$0")/harness.sh"
 
-cat >ingest.cc <<'CODE'
+build_with_rocksdb <<'CODE'
 #include <cstdio>
 #include <cstdlib>
-#include <rocksdb/db.h>
 #include <rocksdb/env_encryption.h>
 #include <rocksdb/sst_file_writer.h>
-using namespace rocksdb;
 
 struct Toy : BlockCipher {
     const char *Name() const override { return "Toy"; }
@@ -36,11 +28,6 @@ struct Toy : BlockCipher {
     Status Decrypt(char *block) override { return Encrypt(block); }
 };
 
-static void must(const Status &s)
-{
-    if (!s.ok()) fprintf(stderr, "%s\n", s.ToString().c_str()), exit(2);
-}
-
 int main()
 {
     Options options;
@@ -49,14 +36,14 @@ int main()
     for (bool move : {false, true}) {
         std::string name = move ? "move" : "copy", value;
         SstFileWriter writer(EnvOptions(), options);
-        must(writer.Open(name + ".sst"));
-        must(writer.Put("key", "value"));
-        must(writer.Finish());
+        check(writer.Open(name + ".sst"));
+        check(writer.Put("key", "value"));
+        check(writer.Finish());
 
         DB *db;
         IngestExternalFileOptions how;
         how.move_files = move;
-        must(DB::Open(options, name, &db));
+        check(DB::Open(options, name, &db));
         Status ingested = db->IngestExternalFile({name + ".sst"}, how), got = db->Get(ReadOptions(), "key", &value);
         delete db;
         Status reopened = DB::Open(options, name, &db);
@@ -65,7 +52,6 @@ int main()
     }
 }
 CODE
-g++ -std=c++17 -I "$here/root/usr/include" ingest.cc -o ingest -L "$lib" -l:librocksdb.so.7.8 -Wl,-rpath,"$lib" -Wl,--allow-shlib-undefined
-LD_LIBRARY_PATH=$lib ./ingest | tee output
+LD_LIBRARY_PATH=$lib ./main | tee output
 grep -q "copy: ingest OK; Get OK; reopen OK" output && grep -q "move: ingest OK; Get OK; reopen Corruption" output ||
     { echo "it has changed: a moved file no longer breaks the next open"; exit 1; }

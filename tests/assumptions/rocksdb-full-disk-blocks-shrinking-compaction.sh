@@ -8,22 +8,13 @@
 #   after a failure: Compaction too large: , 2 files remain
 #
 # Needs a C++ compiler and Debian 12's package archive; changes nothing outside a temporary folder.
-set -eu
-here=$(mktemp -d)
-trap 'rm -rf "$here"' EXIT
-cd "$here"
-apt-get -q download librocksdb-dev=7.8.3-2 librocksdb7.8=7.8.3-2 libgflags2.2=2.2.2-2 libsnappy1v5=1.1.9-3 >/dev/null
-for package in *.deb; do dpkg -x "$package" root; done
-lib=$(dirname "$(find "$here/root" -name 'librocksdb.so.7.8' | head -1)")
+. "$(dirname "$0")/harness.sh"
 
-cat >main.cc <<'CODE'
-#include <rocksdb/db.h>
+build_with_rocksdb -fno-rtti <<'CODE'
 #include <rocksdb/file_system.h>
 
 #include <atomic>
 #include <cstdio>
-
-using namespace rocksdb;
 
 // A disk with 1,000 free bytes. While `full` is set, it has no space for another SST.
 struct Disk : FileSystemWrapper {
@@ -78,7 +69,6 @@ int main()
     run("after a failure", true);
 }
 CODE
-c++ -std=c++17 -fno-rtti -pthread -I "$here/root/usr/include" main.cc -o main -L "$lib" -l:librocksdb.so.7.8 -Wl,-rpath,"$lib" -Wl,--allow-shlib-undefined
 LD_LIBRARY_PATH=$lib ./main | tee said
 grep -q "^without an earlier failure: OK, 0 files" said && grep -q "^after a failure: Compaction too large.*2 files" said ||
     { echo "the behaviour has changed"; exit 1; }

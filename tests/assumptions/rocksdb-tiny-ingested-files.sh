@@ -8,13 +8,8 @@
 #   with a marker file: rewritten 19.5 times
 #
 # Needs a C compiler and Debian 12's package archive; changes nothing outside a temporary folder.
-set -eu
-here=$(mktemp -d)
-trap 'rm -rf "$here"' EXIT
-cd "$here"
-apt-get -q download librocksdb-dev=7.8.3-2 librocksdb7.8=7.8.3-2 libgflags2.2=2.2.2-2 libsnappy1v5=1.1.9-3 >/dev/null
-for package in *.deb; do dpkg -x "$package" root; done
-lib=$(dirname "$(find "$here/root" -name 'librocksdb.so.7.8' | head -1)")
+. "$(dirname "$0")/harness.sh"
+get_rocksdb
 
 cat >main.c <<'CODE'
 #include <rocksdb/c.h>

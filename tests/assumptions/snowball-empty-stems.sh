@@ -8,12 +8,8 @@
 #   nepali: को [] ले []
 #
 # Needs Debian 12's package archive and a C compiler; changes nothing outside a temporary folder.
-set -eu
-here=$(mktemp -d)
-trap 'rm -rf "$here"' EXIT
-cd "$here"
-apt-get -q download libstemmer-dev=2.2.0-2 libstemmer0d=2.2.0-2 >/dev/null 2>&1
-for package in *.deb; do dpkg -x "$package" root; done
+. "$(dirname "$0")/harness.sh"
+unpack libstemmer-dev=2.2.0-2 libstemmer0d=2.2.0-2
 
 cat >main.c <<'END'
 #include <libstemmer.h>

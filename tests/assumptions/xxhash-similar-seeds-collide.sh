@@ -7,10 +7,7 @@
 #   distinct hashes of 14400: XXH3 2700, XXH64 14400
 #
 # Needs Debian 12's package archive and a C compiler; changes nothing outside a temporary folder.
-set -eu
-here=$(mktemp -d)
-trap 'rm -rf "$here"' EXIT
-cd "$here"
+. "$(dirname "$0")/harness.sh"
 apt-get -q download libxxhash-dev=0.8.1-1 >/dev/null 2>&1
 dpkg -x ./*.deb root
 

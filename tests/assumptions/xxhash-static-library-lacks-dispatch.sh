@@ -8,12 +8,8 @@
 #   static: undefined reference to `XXH3_64bits_dispatch'
 #
 # Needs Debian 12's package archive and a C compiler; changes nothing outside a temporary folder.
-set -eu
-here=$(mktemp -d)
-trap 'rm -rf "$here"' EXIT
-cd "$here"
-apt-get -q download libxxhash0=0.8.1-1 libxxhash-dev=0.8.1-1 >/dev/null 2>&1
-for package in *.deb; do dpkg -x "$package" root; done
+. "$(dirname "$0")/harness.sh"
+unpack libxxhash0=0.8.1-1 libxxhash-dev=0.8.1-1
 
 cat >main.c <<'END'
 #include <xxh_x86dispatch.h>
