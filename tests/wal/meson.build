@@ -7,4 +7,3 @@ unit = executable('unit', unit_files, dependencies: [wal_rig_dep])
 foreach file : unit_files
   test('wal/' + file, unit, args: file, kwargs: unit_test)
 endforeach
-executable('bench_wal', 'bench_wal.c', include_directories: test_inc, dependencies: wal_rig_dep, build_by_default: false)

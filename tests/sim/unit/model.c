@@ -571,8 +571,3 @@ void model_next_read(struct model *t, uint32_t which, uint64_t now_ms, struct bu
 {
     generate(t, t->kind->read[which], now_ms, text, expected);
 }
-
-bool model_is_exact(const struct model *t)
-{
-    return t->kind->exact;
-}

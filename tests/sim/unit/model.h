@@ -35,9 +35,6 @@ void model_next_write(struct model *t, uint64_t now_ms, struct buf *text, struct
 void model_next_read(struct model *t, uint32_t which, uint64_t now_ms, struct buf *text,
                      struct buf *expected);
 
-/* Returns true if the reference model can predict every reply exactly. This is false if it models a
- * hash, because the hash's fields expire. */
-bool model_is_exact(const struct model *t);
 /* Returns true if the actual reply `raw` differs from the predicted reply to the last command only
  * in hash fields that may have expired. The reference model treats those fields as deleted from
  * then on. */

@@ -58,7 +58,6 @@ struct host {
     struct list dirty;        /* connections with output to send, linked by conn.in_dirty */
     struct list closed_conns; /* connections to free once the program's code is off the stack */
     struct list listeners;
-    uint64_t port_next;
 
     struct list files;    /* list of struct disk_file */
     struct list handles;  /* list of struct io_file */
