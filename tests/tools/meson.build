@@ -1,5 +1,5 @@
 test('tools', python3, args: ['-B', files('test_tools.py')], kwargs: check_test)
-test('linters', python3, args: ['-B', files('test_lint.py')], kwargs: check_test)
+test('linters', python3, args: ['-B', files('test_lint.py')], suite: 'verify', timeout: 300)
 
 # The checks of the sources.
 tools = meson.project_source_root() / 'tools'
