@@ -28,6 +28,8 @@ static void maybe_add_master_key(struct member *m)
 {
     struct member_encryption *e = &m->encryption;
     if (plan_of(m->s) > PLAN_AT_RESTART || m->start_count == 1 || m->s->standby) return;
+    /* A seed restarts to take its id. Catching up with its key would be a fault for the others. */
+    if (m->s->fault_free && !m->has_participated) return;
     if (m->s->backup && m->s->faults_ended) return; /* see member_encryption_catch_up */
     if (e->master_key_count == SIM_MASTER_KEYS_MAX || prng_below(&e->random, 2)) return;
     if (e->master_key_count++)
