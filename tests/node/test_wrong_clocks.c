@@ -190,6 +190,27 @@ TEST(a_new_cluster_does_not_take_the_time_of_the_node_that_started_first)
     cluster_deinit(&c);
 }
 
+TEST(two_initial_nodes_whose_clocks_differ_wait_a_while_for_the_third)
+{
+    for (int returns = 0; returns < 2; returns++) {
+        struct cluster c;
+        cluster_prepare(&c, 3, GROUPS, 3);
+        world_wall_jump(c.w, 0, -60000);
+        for (uint32_t i = 0; i < 3; i++) cluster_start(&c, i);
+        cluster_form(&c);
+        cluster_kill(&c, 2);
+        cluster_run(&c, 3000);
+        assert_int_equal(cluster_leader(&c, 0), UINT32_MAX);
+        if (returns) cluster_start(&c, 2);
+        cluster_settle(&c);
+        struct client *k = client_open(&c, 0);
+        set_locks(k, 5000);
+        cluster_run(&c, 4000);
+        expect_locks(k, true);
+        cluster_deinit(&c);
+    }
+}
+
 /* A group with one replica needs no vote, so its node could lead before it has any connection. */
 TEST(a_restarted_node_does_not_lead_by_its_own_clock)
 {

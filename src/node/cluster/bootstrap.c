@@ -9,6 +9,8 @@
 
 #include <stdio.h>
 
+#define AWAIT_CLOCKS_FOR (5000 * MS)
+
 _Static_assert(INITIAL_NODES_MAX == NODE_INITIAL_NODES_MAX, "a layout has room for all nodes");
 
 /* Placement would move the restored data to suit the real zones and capacities. */
@@ -129,14 +131,21 @@ void bootstrap_from_seeds(struct node *n, const struct wire_seed *plan)
                      id->node);
 }
 
-/* A group may have all its voters on nodes with wrong clocks, and its time never goes back. An
- * initial node therefore waits until it has measured enough clocks. Of two, neither is a minority.
- */
+/* A group may have all its voters on nodes with wrong clocks, and its time never goes back. And if
+ * it began with a time that is behind, its first keys would expire early once that is corrected. An
+ * initial node therefore waits for a confirmed time, though not long for a node that may be down.
+ * Of two clocks, neither is a minority. */
+static bool knows_time(const struct node *n)
+{
+    return n->identity.node_count <= 2 || n->clock.trust != CLOCK_UNCONFIRMED ||
+           (n->clock.knows_good_clock && n->now > n->lifecycle.started_at + AWAIT_CLOCKS_FOR);
+}
+
 void bootstrap_if_ready(struct node *n)
 {
     const struct identity *id = &n->identity;
     if (id->bootstrapped || !id->node_count || id->rolled_back || address_must_wait(n) ||
-        !rollback_records_durable(n) || (id->node_count > 2 && !n->clock.knows_good_clock))
+        !rollback_records_durable(n) || !knows_time(n))
         return;
     n->identity.bootstrapped = true;
     if (!identity_save_or_stop(n)) return;
