@@ -56,7 +56,10 @@ def only_nodes_with_the_secret_can_join(env):
     c.up()
     n = c.newcomer()
     for c.security_args in ([], ["--secret-file", c.secret_file("another")]):
-        refused(n.command(), "same --secret-file")
+        before = n.log_text().count("same --secret-file")
+        n.start()
+        until(20, "the log names the cause", lambda: n.log_text().count("same --secret-file") > before)
+        n.kill()
     expect(len(c.any().status()["nodes"]) == 2)
     c.security_args = ["--secret-file", "/dev/null"]
     refused(n.command(), "16 to 1024 bytes")

@@ -562,31 +562,18 @@ def a_failed_wal_write_stops_the_node_and_the_others_continue(env):
 
 
 @scenario(real_timers=True)
-def a_node_that_lost_its_disk_is_rejected_and_exits(env):
-    """With its old identity and an empty directory, the node could vote twice. It is accepted again
-    once its old directory is restored.
-    """
+def a_node_that_lost_its_disk_returns_with_a_new_id(env):
+    """With its old id and an empty directory, the node could vote twice."""
     c = env.cluster().up()
     with Load(c.nodes) as load:
         load.wait_progress(100)
         n = env.rng.choice(c.nodes)
         n.kill()
-        os.rename(n.dir, f"{env.dir}/kept")
-        n.start()
-        expect(n.ended() == 1, "the exit status is not 1; log:", n.log_text()[-300:])
-        last = n.log_text().strip().splitlines()[-1]
-        expect("lost its disk" in last, "the log does not name the cause:", last)
-        expect("Mount that directory" in last and "--seeds" in last, "the log does not name the remedy:", last)
-        load.wait_progress(100)
-        n.start()  # a second attempt is rejected too
-        expect(n.ended() == 1, "the exit status of the second attempt is not 1")
         shutil.rmtree(n.dir)
-        os.rename(f"{env.dir}/kept", n.dir)
         n.start()
-        c.wait_ready()
+        until(30, "the node has a new id", lambda: n.status()["cluster"]["self"] == 4)
         load.wait_progress(100)
     load.check(n)
-    c.expect_equal_digests()
 
 
 @scenario(limit=90, real_timers=True)
