@@ -74,12 +74,19 @@ static struct increment *increments_of(const struct counter_pair *p, size_t *cou
 
 /* ---- clients ---- */
 
+static uint64_t small_limit_bytes(const struct sim *s)
+{
+    return 4 * s->knobs.wal_segment_bytes;
+}
+
 /* A follower learns that a mark is chosen from the next mark or heartbeat. With a short interval it
  * is therefore always an entry behind, but the final checks need all replicas at one position. */
 static bool relax_settings(struct backup_workload *b, struct sim_client *c)
 {
     char value[24];
-    bool lifts = b->lift_limit_at && world_now(b->pool.s->w) >= b->lift_limit_at;
+    const struct sim *s = b->pool.s;
+    bool lifts = b->lift_limit_at && world_now(s->w) >= b->lift_limit_at &&
+                 s->groups * IDLE_GROUP_BYTES >= small_limit_bytes(s);
     if (c->id != 0 || (!lifts && b->point_interval_ms >= QUIET_INTERVAL_MS)) return false;
     snprintf(value, sizeof value, "%d", QUIET_INTERVAL_MS);
     b->pair[c->id].sent = lifts ? SENT_LIMIT : SENT_INTERVAL;
@@ -378,11 +385,6 @@ static void add_setting(struct backup_workload *b, const char *name, uint64_t nu
     sim_add_setting(b->pool.s, name, value);
 }
 
-static uint64_t small_limit_bytes(const struct sim *s)
-{
-    return 4 * s->knobs.wal_segment_bytes;
-}
-
 static void configure_members(struct backup_workload *b, struct sim *s)
 {
     static const uint64_t point_interval_ms[] = {100, 300, 1000, 1000};
@@ -489,14 +491,14 @@ bool backup_workload_made_progress(const struct backup_workload *b, char *missin
 
 /* The mark of an idle group takes a block of the WAL, and a node keeps the marks of a few
  * intervals. If those alone exceed the limit, each interval rightly has a gap, and W4 cannot hold.
- * Only such a limit is lifted, after the backup has run against it for a while. */
+ * Only such a limit is lifted, after the backup has run against it for a while. The groups may
+ * still be splitting, so relax_settings decides that. */
 void backup_workload_stop_requests(struct backup_workload *b)
 {
     if (!b) return;
     const struct sim *s = b->pool.s;
     b->quiet = true;
-    if (b->small_log_limit && !s->standby && s->groups * IDLE_GROUP_BYTES >= small_limit_bytes(s))
-        b->lift_limit_at = world_now(s->w) + 10 * SECOND;
+    if (b->small_log_limit && !s->standby) b->lift_limit_at = world_now(s->w) + 10 * SECOND;
 }
 
 void backup_workload_check_archive(struct backup_workload *b)
