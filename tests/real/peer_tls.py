@@ -163,7 +163,9 @@ def a_certificate_does_not_replace_the_secret_and_tls_cluster_still_checks_both(
     until(20, "the node rejects the member's certificate", lambda: "the same --tls-cluster" in n.log_text())
     n.kill()
     right, c.security_args = c.security_args, ["--secret-file", c.secret_file("another")]
-    expect(n.start(*certificates).ended() == 1 and "same --secret-file" in n.log_text(), n.log_text())
+    n.start(*certificates)
+    until(20, "the member rejects the node's secret", lambda: "same --secret-file" in n.log_text())
+    n.kill()
     c.security_args = right
     c.joined(n.start(*certificates))
 

@@ -215,6 +215,8 @@ static void probe_closed(void *ctx, struct io_conn *c, int error)
     p->conn = NULL;
     if (error == IO_PSK_REJECTED)
         probe_end(p, "rejects this node: " TEXT_SECRET_MISMATCH);
+    else if (error == -EPROTO)
+        probe_end(p, "fails in TLS; --seeds needs peer addresses, and the same --tls-cluster");
     else
         snprintf(p->obstacle, sizeof p->obstacle, "does not answer (%s)",
                  error ? strerror(-error) : "it closed the connection");
@@ -256,8 +258,9 @@ static void choose_member(struct seeds *s)
     snprintf(s->through, sizeof s->through, "%s", address);
 }
 
-/* A member that lists the initial nodes has not listed this one. If no initial seed lists them, as
- * in a cluster that began with one node, waiting cannot help either. */
+/* Returns true if this round has shown that the cluster formed without this node. A list of the
+ * initial nodes shows that, because on_answer has not found this node's disk in it. A cluster that
+ * began with one node has no such list, so all initial seeds must then answer as members. */
 static bool is_latecomer(const struct seeds *s)
 {
     bool all_are_members = true;
@@ -353,7 +356,11 @@ static void round_end(struct seeds *s)
     struct node *n = s->node;
     char why[2 * RING_ADDRESS_BYTES + 256];
     for (struct probe *p = s->probe; p < s->probe + s->count; p++)
-        if (p->conn) probe_end(p, "does not answer (timeout)");
+        if (p->conn && p->conn->connected)
+            probe_end(p,
+                      "does not answer (timeout); list its peer address, not its client address");
+        else if (p->conn)
+            probe_end(p, "does not answer (timeout)");
     uint64_t round_ns = n->now + ROUND_TIMEOUT - s->round_at; /* a member's handshake is as long */
     s->in_round = false;
     s->round_at = n->now + ROUND_PAUSE + io_random(n->io) % ROUND_PAUSE;
