@@ -133,7 +133,8 @@
     X(OPTIONS_UNLOCKED, CONFIGURATION, VIEW, \
       "Change the option on all nodes, or run `CONFIG RESET agreed-change`.") \
     X(UPGRADE_UNFINISHED, CONFIGURATION, VIEW, \
-      "Upgrade all nodes, and follow `synod upgrade status` (docs/how-to/upgrade.md).") \
+      "Upgrade all nodes. If `synod upgrade status` then offers a way back, run " \
+      "`synod upgrade finish` once you no longer need that.") \
     \
     X(CLOCK_SKEW, CLOCKS, OWN, FIX_CLOCK) \
     X(CLOCK_WAS_AHEAD, CLOCKS, OWN, \
