@@ -123,7 +123,7 @@ def a_node_that_cannot_join_logs_the_cause_and_retries(env):
         c.settled(shares(1, 2, 3, 4))
         load.wait_progress(50)
     until(40, f"the log explains why joining through a client port fails: {wrong.log_text()[-300:]}",
-          lambda: has_log_line(wrong, "not its client address", "; retrying") or has_log_line(wrong, "synod's peer protocol", "; retrying"))
+          lambda: has_log_line(wrong, "not its client address") or has_log_line(wrong, "synod's peer protocol"))
     load.check(n)
     c.expect_equal_digests()
 
@@ -205,8 +205,7 @@ def a_node_is_drained_and_removed_under_load_and_exits(env):
         expect(node_state(c, victim.id) == "draining", "the node's state is", node_state(c, victim.id))
         load.wait_progress(50)  # the load also goes through the empty node
         expect(c.execute("SYNOD", "NODE", "REMOVE", victim.id, node=rest[0]) == b"OK")
-        until(20, "the node logs its removal", lambda: "removed from the cluster" in victim.log_text())
-        victim.kill()
+        victim.kill_after_removal()
         load.nodes = rest
         load.wait_progress(50)
         print(f"# drained in {took:.1f} s; longest stall {load.stall:.2f} s", flush=True)

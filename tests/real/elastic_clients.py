@@ -214,7 +214,7 @@ def run_membership_changes(env, redirect):
     left = errors["node-redis"].pop("Error: Disconnects client", 0)
     expect(not any(errors.values()) and left < 10, "clients saw errors before any connection was lost:", errors, left)
     expect(c.execute("SYNOD", "NODE", "REMOVE", 2, node=c.nodes[0]) == b"OK", "REMOVE")
-    leaver.ended(20)
+    leaver.kill_after_removal()
     all_write(writers)
     check(c)
 

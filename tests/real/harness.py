@@ -388,6 +388,11 @@ class Node(Process):
         address = f"{self.host}:{self.port}"
         return [n for n in self.status()["nodes"] if n.get("lane", n)["address"] == address]
 
+    def kill_after_removal(self, seconds=20):
+        """A removed node with seeds keeps running, so that a supervisor does not make it join again."""
+        until(seconds, f"{self} logs its removal", lambda: "removed from the cluster" in self.log_text())
+        self.kill()
+
     def digests(self):
         """Returns {group: (position, digest, keys)} for this node's replicas."""
         expect(not isinstance(reply := self.do("SYNOD", "DIGEST"), Err), reply)

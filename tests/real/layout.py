@@ -118,7 +118,7 @@ def remove(c, clients, node):
     client = clients[node.number - 1]
     expect(client.ended(60) and not client.error, f"the client of node {node.number} failed:", client.error)
     synod(c.nodes[0], "node", "remove", node.id, "--wait")
-    node.ended(60)
+    node.kill_after_removal(60)
 
 
 def grow_and_shrink(env, c):

@@ -74,7 +74,7 @@ def aborted_handshakes_and_plaintext_do_not_affect_other_clients(env):
     n = secured(env, ca, nodes=1).nodes[0]
     k, hello = ca.conn(n), ssl.MemoryBIO()
     try:
-        ssl.create_default_context().wrap_bio(ssl.MemoryBIO(), hello).do_handshake()
+        ssl.create_default_context().wrap_bio(ssl.MemoryBIO(), hello, server_hostname="localhost").do_handshake()
     except ssl.SSLWantReadError:
         hello = hello.read()
     for size in [*range(0, len(hello), 20), *[len(hello)] * 30]:

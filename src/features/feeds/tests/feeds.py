@@ -135,7 +135,7 @@ def change_membership(env, c, writers):
     via = c.others(victim)[0]
     expect(c.execute("SYNOD", "NODE", "DRAIN", victim.id, node=via) == b"OK")
     until(180, "the node is removed", lambda: c.execute("SYNOD", "NODE", "REMOVE", victim.id, node=via) == b"OK", pause=0.5)
-    victim.ended(60)
+    victim.kill_after_removal(60)
     c.nodes = c.others(victim)
 
 
