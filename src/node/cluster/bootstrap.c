@@ -134,7 +134,7 @@ void bootstrap_from_seeds(struct node *n, const struct wire_seed *plan)
 /* A group may have all its voters on nodes with wrong clocks, and its time never goes back. And if
  * it began with a time that is behind, its first keys would expire early once that is corrected. An
  * initial node therefore waits for a confirmed time, though not long for a node that may be down.
- * Of two clocks, neither is a minority. */
+ * A cluster of two nodes does not wait, because it cannot tell which clock is wrong. */
 static bool knows_time(const struct node *n)
 {
     return n->identity.node_count <= 2 || n->clock.trust != CLOCK_UNCONFIRMED ||
