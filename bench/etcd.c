@@ -1,5 +1,5 @@
-/* bench_etcd: the load generator of `synod bench` for etcd servers. bench/run and bench/transfers
- * use it for their comparisons. It is not installed. */
+/* bench_etcd: the load generator of `synod bench` for etcd servers. bench/peers uses it for its
+ * comparison. It is not installed. */
 #include "cli/options.h"
 #include "etcd_wire.h"
 
