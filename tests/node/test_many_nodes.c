@@ -231,7 +231,7 @@ TEST(a_broken_link_to_a_distant_node_is_a_partial_partition_but_a_failed_node_is
 static void expect_no_error(void *ctx, struct parsed_reply got)
 {
     (void)ctx;
-    assert_int_not_equal(got.type, '-');
+    assert_int_not_equal(got.type, REPLY_TYPE_ERROR);
 }
 
 /* A merge may need such a move. */

@@ -181,7 +181,7 @@ TEST(the_cluster_map_can_be_learned_from_an_unknown_node)
 static void expect_no_error(void *ctx, struct parsed_reply got)
 {
     (void)ctx;
-    assert_int_not_equal(got.type, '-');
+    assert_int_not_equal(got.type, REPLY_TYPE_ERROR);
 }
 
 TEST(a_move_does_not_give_up_the_last_data_replica_while_that_seems_dead)
