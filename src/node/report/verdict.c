@@ -40,8 +40,7 @@ static bool member_is_healthy(struct group *g, const struct paxos_member *m)
     return node_is_reachable(g->node, m->node) && !suspect;
 }
 
-/* Nodes with stalled disks still confirm a leader, but it cannot commit without them. */
-static bool has_stalled_majority(const struct group *g)
+bool verdict_has_stalled_majority(const struct group *g)
 {
     int margin = 0, stalled = 0;
     for (const struct paxos_member *m = g->config.member; m < g->config.member + g->config.count;
@@ -56,7 +55,7 @@ static bool has_stalled_majority(const struct group *g)
 
 bool verdict_group_fails(const struct group *g)
 {
-    return availability_is_outage(g) || has_stalled_majority(g);
+    return availability_is_outage(g) || verdict_has_stalled_majority(g);
 }
 
 static bool is_degraded(struct node *n)

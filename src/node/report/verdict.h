@@ -14,6 +14,9 @@ const char *verdict_node_problem(struct node *n, uint16_t id, struct node_set mi
 bool verdict_covers(const struct group *g);
 /* Returns true if a group to which slots are routed makes the state "failing". */
 bool verdict_group_fails(const struct group *g);
+/* Returns true if the group has no majority without the nodes whose disks have stalled. Those still
+ * confirm a leader, but it cannot commit without them. */
+bool verdict_has_stalled_majority(const struct group *g);
 /* Appends the samples of the metric synod_cluster_state. */
 void verdict_put_metric(struct node *n, struct buf *out);
 

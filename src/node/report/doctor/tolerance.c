@@ -94,7 +94,7 @@ static void tally_group(struct group *g, struct tally *t)
             node_set_add(&voters, g->config.member[i].node);
     int count = node_set_count(voters);
     int spare = node_set_count(node_set_common(voters, t->voting)) - (count / 2 + 1);
-    bool serves = availability_leader(g) && spare >= 0;
+    bool serves = availability_leader(g) && spare >= 0 && !verdict_has_stalled_majority(g);
     if (!serves) t->involved = node_set_union(t->involved, voters);
     t->groups++;
     t->leaderless += !serves;
