@@ -457,11 +457,16 @@ static int run_protected(lua_State *L)
     return lua_error(L);
 }
 
+static void undo_writes(struct view *v, struct view_mark mark)
+{
+    if (!object_rewind_except_expiry(v, mark)) v->missed = true;
+}
+
 static void run_failed(struct script_engine *e, struct view_mark mark, size_t before)
 {
     SCOPED_BUF text = {0};
     /* An error that the script raised may reveal what it read. */
-    e->stop_reason ? view_rewind(e->view, mark) : object_rewind_except_expiry(e->view, mark);
+    e->stop_reason ? view_rewind(e->view, mark) : undo_writes(e->view, mark);
     e->out->out->size = before;
     if (e->stop_reason)
         limit_text(e, &text);
@@ -487,7 +492,7 @@ static void report_outcome(struct script_engine *e, bool returned, struct view_m
     const struct buf *reply = e->out->out;
     bool failed = reply_is_error(bytes_of(reply->data + before, reply->size - before));
     enum failure why = failed ? failure_of(e) : FAILURE_NONE;
-    if (returned && failed && why != FAILURE_OWN) object_rewind_except_expiry(e->view, mark);
+    if (returned && failed && why != FAILURE_OWN) undo_writes(e->view, mark);
     if (e->out->failure) *e->out->failure = why;
 }
 

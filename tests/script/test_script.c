@@ -58,6 +58,20 @@ TEST(a_key_that_a_failed_script_found_expired_stays_deleted)
     fixture_deinit(&f);
 }
 
+/* The fixture runs the script twice, with and without cache misses, and compares the effects. */
+TEST(the_effects_of_a_failed_script_do_not_depend_on_the_cache)
+{
+    struct fixture f;
+    fixture_init(&f);
+    world_add(&f.w, "HSET h", "field", 0, 600);
+    EXPECT_RUN(&f.w, "HPEXPIRE h 10 FIELDS 1 field0", "[1]");
+    f.w.now_ms += 20;
+    expect_error(&f, "redis.call('set', 'h', 1) error('undone')", "undone");
+    f.w.now_ms -= 20;
+    EXPECT_RUN(&f.w, "HLEN h", "299");
+    fixture_deinit(&f);
+}
+
 TEST(a_script_reads_its_own_writes)
 {
     struct fixture f;

@@ -323,22 +323,26 @@ void object_set_access(struct view *v, const struct object *o, int64_t idle_ms, 
     reset_uses(v, buf_bytes(&meta), idle_ms, frequency);
 }
 
-/* Looks up every key that was deleted since the mark, which deletes the expired ones again. */
-/* Deletes the key of a meta row if it has expired, or else its expired fields. A miss shows that
- * the evaluation has not read that data, so no client can have seen it as expired. */
-static void expire_again(struct view *v, struct bytes row)
+/* Deletes the key of a meta row if it has expired, or else its expired fields. Returns false after
+ * a cache miss. */
+static bool expire_again(struct view *v, struct bytes row)
 {
     struct view_mark before = view_mark(v);
     struct bytes key = keys_suffix(row, KEYS_META_HEAD);
     struct object o;
     v->db = keys_meta_db(row);
     if (object_get(v, key, &o) == OBJECT_OK) (void)fields_drop_expired(v, key, &o);
+    bool cached = !v->missed || v->refused;
     if (v->missed) view_rewind(v, before);
+    return cached;
 }
 
-void object_rewind_except_expiry(struct view *v, struct view_mark to)
+bool object_rewind_except_expiry(struct view *v, struct view_mark to)
 {
-    if (v->effects.size == to.effects) return view_rewind(v, to);
+    if (v->effects.size == to.effects) {
+        view_rewind(v, to);
+        return true;
+    }
     struct reader r =
         reader_of(bytes_of(v->effects.data + to.effects, v->effects.size - to.effects));
     SCOPED_BUF written = {0};
@@ -351,12 +355,14 @@ void object_rewind_except_expiry(struct view *v, struct view_mark to)
             !keys_is_hidden_meta(e.key))
             buf_blob(&written, e.key);
     view_rewind(v, to);
+    bool cached = true;
     for (r = reader_of(buf_bytes(&written)); reader_remaining(&r);)
-        expire_again(v, reader_blob(&r));
+        cached &= expire_again(v, reader_blob(&r));
     v->db = db;
     v->event_facts.size = facts;
     v->counts.hits = counts.hits;
     v->counts.keys_absent = counts.keys_absent;
+    return cached;
 }
 
 enum object_result object_get_in(struct view *v, uint8_t db, struct bytes key, struct object *o)

@@ -111,8 +111,10 @@ struct access_info object_access(const struct view *v, const struct object *o);
 void object_set_access(struct view *v, const struct object *o, int64_t idle_ms, uint8_t frequency);
 /* Undoes the writes since the savepoint, as view_rewind does, but keeps the deletion of keys and
  * hash fields that were found expired. The client may learn that they were absent, so a node with a
- * slower clock must not find them again (guarantee G9). */
-void object_rewind_except_expiry(struct view *v, struct view_mark to);
+ * slower clock must not find them again (guarantee G9). Returns false if it has skipped a key
+ * because of a cache miss, which view.miss then names. A caller that can be restarted sets
+ * view.missed, so that its effects do not depend on the cache. */
+bool object_rewind_except_expiry(struct view *v, struct view_mark to);
 /* Lowers v->lifetime to the time at which the key or one of its fields expires. Ignores those that
  * have already expired. May leave the view with a miss. */
 void object_note_lifetime(struct view *v, const struct object *o);
