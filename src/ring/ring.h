@@ -33,7 +33,7 @@
  * the format. The cluster version rises when the operator finishes an upgrade, and it never falls.
  *
  * docs/internals/formats.md lists what each version adds. */
-#define CLUSTER_VERSION     27 /* the highest cluster version that this build supports */
+#define CLUSTER_VERSION     28 /* the highest cluster version that this build supports */
 #define CLUSTER_VERSION_MIN 27 /* the lowest at which it runs; see upgrade.h for older data */
 
 enum ring_node_state {

@@ -88,6 +88,9 @@ TEST(a_command_and_acl_rules_that_name_it_wait_for_its_cluster_version)
     for (uint32_t i = 0; i < 3; i++) restart_as(&c, i, CLUSTER_VERSION, false);
     cluster_run(&c, 3000);
     k = client_open(&c, 0);
+    client_sendf(k, "CONFIG SET cluster-version %d", CLUSTER_VERSION);
+    client_expect(k, "+OK\r\n");
+    cluster_run(&c, 1000);
     client_check(k, "SYNOD VERSION-GATE", "+OK\r\n");
     client_check(k, rule, "+OK\r\n");
     cluster_deinit(&c);
