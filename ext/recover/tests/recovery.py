@@ -282,6 +282,26 @@ def the_old_majority_cannot_disturb_the_recovered_cluster(env):
     expect(len(survivor.status()["nodes"]) == 1 and count(old[0], "new") == 0)
 
 
+@scenario(limit=180, backends=EPOLL, real_timers=True)
+def the_second_of_two_recovered_hosts_waits_until_it_is_set_aside(env):
+    c = seeded(env, False, groups=1)
+    first, second, third = c.nodes
+    write(first, "k")
+    c.expect_equal_digests()
+    lose(c, third)
+    recover(first), recover(second)
+    serve(first)
+    second.start()
+    until(30, "the second host finds the first", lambda: "belongs to another new one" in second.log_text())
+    first.kill()
+    seen = second.log_text().count("belongs to another new one")
+    until(30, "it waits although the first is down", lambda: second.log_text().count("belongs to another new one") > seen)
+    second.kill()
+    recover(second, "--set-aside")
+    rebuild(c, serve(first))
+    expect(count(second, "k") == 100)
+
+
 @scenario(limit=600, backends=EPOLL, tag="slow", real_timers=True)
 def the_command_can_be_repeated_after_a_crash_at_each_change_of_a_name(env):
     if not shutil.which("strace") or run(["strace", "true"]).returncode:

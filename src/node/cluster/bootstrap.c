@@ -99,7 +99,7 @@ static bool identity_create_single(struct node *n, char *error, size_t error_siz
     snprintf(id->address[1], sizeof id->address[1], "%s", n->config.peer);
     id->disks[1] = id->disk;
     id->cluster = cluster_id_of_addresses(id);
-    id->bootstrapped = true;
+    id->bootstrapped = !restored_recovered_groups(n); /* see seeds_allow_bootstrap */
     return choose_shape(n, error, error_size) && colocation_bootstrap(n, error, error_size);
 }
 
@@ -145,7 +145,7 @@ void bootstrap_if_ready(struct node *n)
 {
     const struct identity *id = &n->identity;
     if (id->bootstrapped || !id->node_count || id->rolled_back || address_must_wait(n) ||
-        !rollback_records_durable(n) || !knows_time(n))
+        !rollback_records_durable(n) || !knows_time(n) || !seeds_allow_bootstrap(n))
         return;
     n->identity.bootstrapped = true;
     if (!identity_save_or_stop(n)) return;

@@ -374,6 +374,17 @@ uint32_t restored_recovered_groups(const struct node *n)
     return found ? o.recovered_groups : 0;
 }
 
+uint64_t restored_old_cluster(const struct node *n)
+{
+    struct origin o = {0};
+    uint64_t cluster = 0;
+    bool found = n->identity.restored && origin_read(n, &o) == ENGINE_FOUND;
+    for (struct ring_row row; found && origin_next_row(&o, &row);)
+        if (row.type == RING_ROW_SETTINGS) cluster = row.settings.cluster;
+    buf_deinit(&o.record);
+    return cluster;
+}
+
 uint16_t restored_layout(const struct node *n, struct initial_layout *layout)
 {
     struct origin o = {0};

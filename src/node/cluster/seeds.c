@@ -4,7 +4,11 @@
  * cluster, the node joins through it (join.c). Only the first seed may create a cluster, and only
  * after a round in which every initial seed answered and no seed knew of a cluster. It records the
  * initial seeds' data directory ids, which determine the cluster id. Each of the other initial
- * seeds finds its own id in a later answer, and takes its place in that cluster. */
+ * seeds finds its own id in a later answer, and takes its place in that cluster.
+ *
+ * A node that `synod recover` has written creates a cluster alone, after one round that has found
+ * no *rival*: a member of neither that cluster nor the lost one. Each node listens before it
+ * probes, so of two recovered nodes that reach each other, at least one finds the other. */
 #include "node/cluster/cluster.h"
 #include "node/cluster/peer_tls.h"
 #include "node/cluster/restored.h"
@@ -28,7 +32,8 @@ struct probe {
     char address[RING_ADDRESS_BYTES];
     struct io_conn *conn; /* NULL once the probe has ended */
     struct peer_auth auth;
-    uint64_t disk; /* the seed's data directory id; 0: no answer in this round */
+    uint64_t disk;    /* the seed's data directory id; 0: no answer in this round */
+    uint64_t cluster; /* of which the seed is a member, or 0 */
     bool witness, member;
     bool lists_initial_nodes;
     uint8_t restored_node;                   /* as in struct wire_seed */
@@ -50,6 +55,8 @@ struct seeds {
     uint64_t log_at;
     char contact[RING_ADDRESS_BYTES]; /* that member's address */
     char through[RING_ADDRESS_BYTES]; /* the member to join through; empty: none */
+    bool is_recovered, has_no_rival;
+    const struct probe *rival; /* stays set, because the rival's failure must not end the wait */
 };
 
 static bool is_self(const struct probe *p)
@@ -154,7 +161,8 @@ static void on_answer(struct probe *p, const struct wire_seed *answer)
     p->disk = answer->disk;
     p->witness = answer->witness;
     p->restored_node = answer->restored_node;
-    p->member = answer->cluster;
+    p->cluster = answer->cluster;
+    p->member = p->cluster;
     p->lists_initial_nodes = answer->initial_count;
     if (p->member)
         seeds_on_contact(n, bytes_str(p->address));
@@ -234,6 +242,7 @@ static void round_begin(struct seeds *s)
     for (struct probe *p = s->probe; p < s->probe + s->count; p++) {
         p->disk = is_self(p) ? n->identity.disk : 0;
         p->witness = p->member = false;
+        p->cluster = 0;
         p->restored_node = is_self(p) ? s->restored_node : 0;
         p->obstacle[0] = 0;
         if (is_self(p)) continue;
@@ -351,6 +360,22 @@ static void log_failed_probe(const struct seeds *s, const char *logged)
         node_log(s->node, LOG_LEVEL_WARN, "seed %s %s", p->address, p->obstacle);
 }
 
+static void look_for_rival(struct seeds *s)
+{
+    struct node *n = s->node;
+    uint64_t lost = restored_old_cluster(n);
+    for (const struct probe *p = s->probe; p < s->probe + s->count && !s->rival; p++)
+        if (p->cluster && p->cluster != lost && p->cluster != n->identity.cluster) s->rival = p;
+    s->has_no_rival = !s->rival;
+    if (s->has_no_rival) return bootstrap_if_ready(n);
+    s->round_at = n->now + LOG_EVERY;
+    node_log(n, LOG_LEVEL_ERROR,
+             "this recovered node does not start a cluster, because seed %s belongs to another "
+             "new one, as after a second `synod recover`; stop the node whose data you do not "
+             "want, run `synod recover --set-aside` there, and restart both",
+             s->rival->address);
+}
+
 static void round_end(struct seeds *s)
 {
     struct node *n = s->node;
@@ -364,6 +389,7 @@ static void round_end(struct seeds *s)
     uint64_t round_ns = n->now + ROUND_TIMEOUT - s->round_at; /* a member's handshake is as long */
     s->in_round = false;
     s->round_at = n->now + ROUND_PAUSE + io_random(n->io) % ROUND_PAUSE;
+    if (s->is_recovered) return look_for_rival(s);
     choose_member(s);
     s->is_latecomer = is_latecomer(s);
     uint32_t wait_ms = n->config.seeds.wait_ms ? n->config.seeds.wait_ms : LISTEN_FIRST_MS;
@@ -483,6 +509,18 @@ bool seeds_start(struct node *n, char *error, size_t error_size)
              "and at most %d",
              NODE_SEEDS_MAX, NODE_INITIAL_NODES_MAX);
     return false;
+}
+
+bool seeds_allow_bootstrap(struct node *n)
+{
+    if (!n->cluster.seeds && n->config.seeds.list && restored_recovered_groups(n)) {
+        char unused[256]; /* The errors concern initial seeds, which this cluster does not have. */
+        (void)seeds_start(n, unused, sizeof unused);
+        if (n->cluster.seeds) n->cluster.seeds->is_recovered = true;
+        node_schedule_tick(n, 0);
+    }
+    const struct seeds *s = n->cluster.seeds;
+    return !s || !s->is_recovered || s->has_no_rival;
 }
 
 void seeds_free(struct node *n)
