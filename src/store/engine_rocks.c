@@ -7,6 +7,7 @@
  * skip the rest of a level, so a cache miss or a bad checksum looks like the end of the data. Every
  * read therefore sets ignore_range_deletions, which selects the older, correct code path. */
 #include "store/engine_rocks.h"
+#include "store/engine_inspect.h"
 #include "store/rocks_classes.h"
 #include "store/rocks_due.h"
 #include "store/rocks_erase.h"
@@ -21,6 +22,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <pthread.h>
 #include <rocksdb/c.h>
 #include <stdio.h>
@@ -42,6 +44,20 @@
 #define LEVEL0_FILES_MAX 64
 /* RocksDB cuts its output so that compacting one of the files later rewrites about this many. */
 #define COMPACTION_FILES 4
+
+/* The state that lasts through all attempts to open a store. */
+struct opening {
+    const struct engine_rocks_options *options;
+    bool is_read_only;
+    const char *manifest; /* Replaces the one that CURRENT names, unless it is NULL. */
+    bool tolerates;       /* Files that RocksDB cannot open are tolerated (rocks_fs_tolerate). */
+    uint64_t missing[ROCKS_DAMAGED_MAX]; /* SSTs that the manifest lists and the directory lacks. */
+    uint32_t missing_count;
+    /* The results of the last attempt. */
+    enum engine_condition condition;
+    enum rocks_manifest_state manifest_state;
+    uint64_t failed_file; /* The SST that RocksDB's error names, or 0. */
+};
 
 /* ---- opening and closing ---- */
 
@@ -137,7 +153,6 @@ static void rocks_options(struct engine_rocks *r, size_t cache_bytes)
     rocks_survive_damage(o, rocks_compaction_failed, r);
     if (r->class_of) rocks_classes_record(o, classes_of_key, r);
     if (r->due_of) rocks_due_record(o, (struct rocks_due_source){due_of_key, r});
-    rocksdb_options_set_create_if_missing(o, 1);
     rocksdb_options_set_paranoid_checks(o, 1);
     divide_descriptors(r, cache_bytes);
     rocksdb_options_set_max_open_files(o, (int)r->files_max);
@@ -197,8 +212,15 @@ static int dir_make(const char *path)
     return error;
 }
 
-/* Deletes all files in a directory. Files that a crash left in the ingest directory belong to no
- * completed flush. */
+static bool is_copy_of_manifest(DIR *ingest, const char *name)
+{
+    char original[NAME_MAX + 4];
+    (void)snprintf(original, sizeof original, "../%s", name);
+    return starts_with(name, MANIFEST_PREFIX) && faccessat(dirfd(ingest), original, F_OK, 0) == 0;
+}
+
+/* Deletes the files that a crash left in the ingest directory, which belong to no completed flush.
+ */
 static int dir_clear(const char *path)
 {
     DIR *dir = opendir(path);
@@ -206,7 +228,9 @@ static int dir_clear(const char *path)
     int error = 0;
     struct dirent *entry;
     while ((entry = readdir(dir)))
-        if (entry->d_name[0] != '.' && unlinkat(dirfd(dir), entry->d_name, 0) != 0) error = -errno;
+        if (entry->d_name[0] != '.' && !is_copy_of_manifest(dir, entry->d_name) &&
+            unlinkat(dirfd(dir), entry->d_name, 0) != 0 && errno != ENOENT)
+            error = -errno;
     (void)closedir(dir);
     return error;
 }
@@ -231,16 +255,21 @@ static void delete_old_wal_files(const char *path)
 }
 
 /* Formats a failure to open the store as one line with the cause and the remedy. */
-static void open_error(const char *path, const char *text, char *error, size_t error_size)
+static void open_error(struct engine_rocks *r, const char *text, char *error, size_t error_size)
 {
+    const char *path = r->path;
+    bool is_damaged =
+        starts_with(text, "Corruption") || strstr(text, "/CURRENT: does not exist") ||
+        (r->is_read_only && (strstr(text, strerror(ENOENT)) || strstr(text, strerror(EIO))));
+    if (is_damaged) r->opening->condition = ENGINE_DAMAGED;
     if (strstr(text, "/LOCK"))
         (void)snprintf(error, error_size,
                        "cannot open the storage engine in %s: it is in use by another process; "
                        "stop that process or choose another data directory",
                        path);
-    else if (starts_with(text, "Corruption"))
+    else if (is_damaged)
         (void)snprintf(error, error_size,
-                       "the storage engine in %s is damaged (%s); " ADVICE_REJOIN, path, text);
+                       "the storage engine in %s is damaged (%.200s); " ADVICE_REJOIN, path, text);
     else if (strstr(text, "No space left"))
         (void)snprintf(error, error_size,
                        "cannot open the storage engine in %s: the disk is full; free some space "
@@ -268,7 +297,8 @@ static bool repair_begin(struct engine_rocks *r, struct rocks_repair **out, char
                        "cannot read the storage engine's repair plan %s/mend: %s; if the error "
                        "persists, " ADVICE_REJOIN,
                        r->path, strerror(-failed));
-    const uint64_t *file = *out ? rocks_repair_files(*out, &count) : NULL;
+    if (failed) r->opening->condition = ENGINE_DAMAGED;
+    const uint64_t *file = *out && !r->is_read_only ? rocks_repair_files(*out, &count) : NULL;
     for (uint32_t i = 0; i < count; i++) rocks_fs_remove_sst(r->fs, file[i]);
     return !failed;
 }
@@ -297,6 +327,7 @@ static bool repair_finish(struct engine_rocks *r, struct rocks_repair *m, char *
 static bool check_key(struct engine_rocks *r, char *error, size_t error_size)
 {
     if (rocks_fs_can_decrypt(r->fs)) return true;
+    if (r->encrypts) r->opening->condition = ENGINE_DAMAGED;
     (void)snprintf(
         error, error_size,
         r->encrypts ? "cannot decrypt the storage engine in %s: its manifest is damaged or was "
@@ -326,12 +357,27 @@ static uint64_t dir_next_sst(DIR *dir)
     return 0;
 }
 
+static bool has_sst(const char *path)
+{
+    DIR *dir = opendir(path);
+    bool has = dir ? dir_next_sst(dir) : errno != ENOENT;
+    if (dir) (void)closedir(dir);
+    return has;
+}
+
+/* Like dir_next_sst, but first returns the missing ones. *at starts at 0. */
+static uint64_t next_sst(const struct engine_rocks *r, DIR *dir, uint32_t *at)
+{
+    return *at < r->opening->missing_count ? r->opening->missing[(*at)++] : dir_next_sst(dir);
+}
+
 /* Returns true if RocksDB cannot open some file. Calls `visit`, unless it is NULL, for each one. */
 static bool find_unopenable(struct engine_rocks *r, void (*visit)(struct engine_rocks *, uint64_t))
 {
     bool found = false;
+    uint32_t at = 0;
     DIR *dir = opendir(r->path);
-    for (uint64_t file; (visit || !found) && (file = dir_next_sst(dir));) {
+    for (uint64_t file; (visit || !found) && (file = next_sst(r, dir, &at));) {
         if (!rocks_fs_cannot_open(r->fs, r->db, file, true)) continue;
         found = true;
         if (visit) visit(r, file);
@@ -349,8 +395,9 @@ static void file_tolerate(struct engine_rocks *r, uint64_t number)
 static void bypass_stand_ins(struct engine_rocks *r)
 {
     struct range_set keys = {0};
+    uint32_t at = 0;
     DIR *dir = opendir(r->path);
-    for (uint64_t file; (file = dir_next_sst(dir));) {
+    for (uint64_t file; (file = next_sst(r, dir, &at));) {
         if (!rocks_fs_has_stand_in(r->fs, file) || !rocks_file_describe(r, file, &keys)) continue;
         r->suspect = file;
         rocks_damage_set(r, file, true);
@@ -380,9 +427,59 @@ static bool views_start(struct engine_rocks *r, const struct rocks_repair *repai
     return r->views;
 }
 
-static bool rocks_open_db(struct engine_rocks *r, char *error, size_t error_size)
+static bool db_open(struct engine_rocks *r, char *error, size_t error_size)
 {
-    char *text = NULL, why[300];
+    char *text = NULL;
+    /* Without CURRENT, RocksDB would begin a new store, and then delete the SSTs of the old one. */
+    rocksdb_options_set_create_if_missing(r->options, !r->is_read_only && !has_sst(r->path));
+    r->db = r->is_read_only ? rocksdb_open_for_read_only(r->options, r->path, 0, &text)
+                            : rocksdb_open(r->options, r->path, &text);
+    char *legacy = text ? strstr(text, ".ldb:") : NULL; /* A missing SST is also sought as that. */
+    if (legacy) memcpy(legacy, ".sst", 4);
+    r->opening->failed_file = text ? rocks_file_of_error(text) : 0;
+    if (!r->db) open_error(r, text ? text : "unknown error", error, error_size);
+    rocksdb_free(text);
+    return r->db;
+}
+
+/* Once a repair has removed its files, the store lacks rows that only the plan has. */
+static bool repair_is_ahead(struct engine_rocks *r, const struct rocks_repair *m, char *error,
+                            size_t error_size)
+{
+    uint32_t count, i = 0;
+    const uint64_t *file = rocks_repair_files(m, &count);
+    while (i < count && rocks_file_is_live(r, file[i])) i++;
+    if (r->opening->manifest_state != ROCKS_MANIFEST_DIFFERS)
+        r->opening->condition = ENGINE_IN_REPAIR;
+    if (i < count)
+        (void)snprintf(error, error_size,
+                       "a repair of the storage engine in %s was interrupted; start its node once, "
+                       "which finishes the repair",
+                       r->path);
+    return i == count;
+}
+
+static bool views_open(struct engine_rocks *r, const struct rocks_repair *repair, char *error,
+                       size_t error_size)
+{
+    if (views_start(r, repair)) return true;
+    open_error(r, "Corruption: its map of key ranges is unreadable", error, error_size);
+    return false;
+}
+
+static bool open_for_reading(struct engine_rocks *r, char *error, size_t error_size)
+{
+    struct rocks_repair *repair = NULL;
+    bool is_open = repair_begin(r, &repair, error, error_size) && db_open(r, error, error_size) &&
+                   (!repair || repair_is_ahead(r, repair, error, error_size)) &&
+                   views_open(r, repair, error, error_size);
+    rocks_repair_free(repair);
+    return is_open;
+}
+
+static bool open_for_writing(struct engine_rocks *r, char *error, size_t error_size)
+{
+    char why[300];
     SCOPED_BUF ingest = {0};
     struct rocks_repair *repair = NULL;
     buf_printf(&ingest, "%s/" INGEST_DIR, r->path);
@@ -390,30 +487,26 @@ static bool rocks_open_db(struct engine_rocks *r, char *error, size_t error_size
     int failed = dir_make(r->path);
     if (!failed) failed = dir_make((const char *)ingest.data);
     if (failed) {
-        open_error(r->path, strerror(-failed), error, error_size);
-    } else if (!repair_begin(r, &repair, error, error_size)) {
+        open_error(r, strerror(-failed), error, error_size);
+    } else if (!repair_begin(r, &repair, error, error_size) || !db_open(r, error, error_size)) {
         failed = -EBADMSG;
-    } else if (!(r->db = rocksdb_open(r->options, r->path, &text))) {
-        open_error(r->path, text ? text : "unknown error", error, error_size);
         /* Safe only now that this process holds the store's lock. */
     } else if ((failed = dir_clear((const char *)ingest.data))) {
-        open_error(r->path, strerror(-failed), error, error_size);
-    } else if (!views_start(r, repair)) {
-        open_error(r->path, "Corruption: its map of key ranges is unreadable", error, error_size);
+        open_error(r, strerror(-failed), error, error_size);
+    } else if (!views_open(r, repair, error, error_size)) {
         failed = -EBADMSG;
     } else if (repair && !repair_finish(r, repair, error, error_size)) {
         failed = -EIO;
     } else if (!rocks_fs_find_plain_files(r->fs, why, sizeof why)) {
-        open_error(r->path, why, error, error_size);
+        open_error(r, why, error, error_size);
         failed = -EIO;
     }
-    if (r->db && !failed) {
+    if (!failed) {
         delete_old_wal_files(r->path);
         rocks_damage_recall(r);
     }
-    rocksdb_free(text);
     rocks_repair_free(repair);
-    return r->db && !failed;
+    return !failed;
 }
 
 /* Runs on the thread whose write failed. */
@@ -448,7 +541,7 @@ static bool reclaim_start(struct engine_rocks *r, uint32_t pause_ms, char *error
                                                             .repay = rocks_reserve_repay,
                                                             .purge = rocks_purge_range,
                                                             .ctx = r});
-    if (!r->reclaim) open_error(r->path, strerror(errno), error, error_size);
+    if (!r->reclaim) open_error(r, strerror(errno), error, error_size);
     return r->reclaim;
 }
 
@@ -525,33 +618,143 @@ static struct engine_rocks *rocks_new(const struct engine_rocks_options *options
     return r;
 }
 
-struct engine *engine_rocks_open(const struct engine_rocks_options *options, char *error,
-                                 size_t error_size)
+/* Sets *out in any case. */
+static bool attempt(struct opening *o, struct engine_rocks **out, char *error, size_t error_size)
+{
+    struct engine_rocks *r = *out = rocks_new(o->options);
+    r->opening = o;
+    r->is_read_only = o->is_read_only;
+    if (o->is_read_only) rocks_fs_make_read_only(r->fs, o->manifest);
+    o->condition = ENGINE_UNAVAILABLE;
+    o->failed_file = 0;
+    o->manifest_state = rocks_fs_manifest_state(r->fs);
+    if (!check_key(r, error, error_size)) return false;
+    if (o->tolerates) (void)find_unopenable(r, file_tolerate);
+    return (o->is_read_only ? open_for_reading : open_for_writing)(r, error, error_size);
+}
+
+/* A manifest that has lost its end lists files that a compaction has replaced. A file therefore
+ * counts as lost only if the copy confirms the manifest. */
+static bool note_missing_file(struct engine_rocks *r)
+{
+    struct opening *o = r->opening;
+    SCOPED_BUF name = {0};
+    buf_printf(&name, "%s/%06llu.sst%c", r->path, (unsigned long long)o->failed_file, 0);
+    if (!o->failed_file || o->manifest_state != ROCKS_MANIFEST_CONFIRMED ||
+        o->missing_count == ROCKS_DAMAGED_MAX || rocks_fs_has_stand_in(r->fs, o->failed_file) ||
+        access((const char *)name.data, F_OK) == 0 || errno != ENOENT)
+        return false;
+    o->missing[o->missing_count++] = o->failed_file;
+    return true;
+}
+
+/* The search for unopenable files opens every file, so it needs a sign of damage. */
+static bool should_try_again(struct engine_rocks *r, bool is_open)
+{
+    bool has_sign = is_open ? r->errors || r->suspect : rocks_fs_can_decrypt(r->fs);
+    return has_sign &&
+           (note_missing_file(r) || (!r->opening->tolerates && find_unopenable(r, NULL)));
+}
+
+static struct engine *open_store(struct opening *o, char *error, size_t error_size)
 {
     ASSERT(error_size > 0);
-    struct engine_rocks *r = rocks_new(options);
-    bool has_key = check_key(r, error, error_size);
-    bool is_open = has_key && rocks_open_db(r, error, error_size);
-    /* The search opens every file, so it needs a sign of damage. */
-    if (has_key && (!is_open || r->errors || r->suspect) && find_unopenable(r, NULL)) {
+    struct engine_rocks *r;
+    bool is_open = attempt(o, &r, error, error_size);
+    while (should_try_again(r, is_open)) {
         rocks_close(&r->engine);
-        (void)find_unopenable(r = rocks_new(options), file_tolerate);
-        is_open = rocks_open_db(r, error, error_size);
-        /* Only now is the manifest known, which tells a valid sequence number from a bad one. */
-        if (is_open) (void)find_unopenable(r, rocks_file_suspect);
+        o->tolerates = true;
+        is_open = attempt(o, &r, error, error_size);
     }
-    if (is_open && reclaim_start(r, options->reclaim_pause_ms, error, error_size)) {
+    /* Only now is the manifest known, which tells a valid sequence number from a bad one. */
+    if (is_open && o->tolerates) (void)find_unopenable(r, rocks_file_suspect);
+    uint32_t pause_ms = o->is_read_only ? 0 : o->options->reclaim_pause_ms;
+    if (is_open && reclaim_start(r, pause_ms, error, error_size)) {
         error[0] = 0;
         /* Set only now, because a failure while opening is returned in `error`. */
-        r->fatal = options->fatal;
-        r->ctx = options->ctx;
+        r->fatal = o->options->fatal;
+        r->ctx = o->options->ctx;
+        r->opening = NULL;
         return &r->engine;
     }
     int shortage = rocks_fs_shortage(r->fs); /* Any other failure is then only a consequence. */
-    if (shortage)
+    if (shortage) {
+        o->condition = ENGINE_UNAVAILABLE;
         (void)snprintf(error, error_size,
                        "cannot open the storage engine in %s: %s; " SHORTAGE_REMEDY, r->path,
                        strerror(shortage));
+    }
     rocks_close(&r->engine);
     return NULL;
+}
+
+struct engine *engine_rocks_open(const struct engine_rocks_options *options, char *error,
+                                 size_t error_size)
+{
+    return open_store(&(struct opening){options}, error, error_size);
+}
+
+/* ---- reading only ---- */
+
+static struct engine_inspection inspect(const struct engine_rocks_options *options,
+                                        const char *manifest, char *error, size_t error_size)
+{
+    struct opening o = {options, .is_read_only = true, .manifest = manifest};
+    struct engine *e = open_store(&o, error, error_size);
+    return (struct engine_inspection){
+        .condition = e && o.condition != ENGINE_IN_REPAIR ? ENGINE_READABLE : o.condition,
+        .engine = e,
+        .sequence = e ? rocksdb_get_latest_sequence_number(rocks_of(e)->db) : 0,
+        .is_doubtful = o.manifest_state == ROCKS_MANIFEST_DIFFERS};
+}
+
+struct engine_inspection engine_rocks_inspect(const struct engine_rocks_options *options,
+                                              char *error, size_t error_size)
+{
+    SCOPED_BUF current = {0};
+    buf_printf(&current, "%s/CURRENT%c", options->path, 0);
+    if (access((const char *)current.data, F_OK) == 0 || has_sst(options->path))
+        return inspect(options, NULL, error, error_size);
+    (void)snprintf(error, error_size, "the storage engine in %s is empty or missing",
+                   options->path);
+    return (struct engine_inspection){ENGINE_NO_STORE};
+}
+
+/* Sets `newest` to the path of the manifest in the directory that has the highest number and is not
+ * empty, unless *number is at least as high. */
+static void find_manifest(const char *store, const char *folder, uint64_t *number,
+                          struct buf *newest)
+{
+    SCOPED_BUF path = {0};
+    struct stat st;
+    buf_printf(&path, "%s%s%c", store, folder, 0);
+    DIR *dir = opendir((const char *)path.data);
+    for (struct dirent *entry; dir && (entry = readdir(dir));) {
+        if (!starts_with(entry->d_name, MANIFEST_PREFIX)) continue;
+        uint64_t found = strtoull(entry->d_name + strlen(MANIFEST_PREFIX), NULL, 10);
+        if (found <= *number || fstatat(dirfd(dir), entry->d_name, &st, 0) || !st.st_size) continue;
+        *number = found;
+        buf_clear(newest);
+        buf_printf(newest, "%s%s/%s%c", store, folder, entry->d_name, 0);
+    }
+    if (dir) (void)closedir(dir);
+}
+
+struct engine_inspection engine_rocks_inspect_copy(const struct engine_rocks_options *options,
+                                                   char *error, size_t error_size)
+{
+    SCOPED_BUF manifest = {0};
+    uint64_t number = 0;
+    find_manifest(options->path, "/" INGEST_DIR, &number, &manifest);
+    find_manifest(options->path, "", &number, &manifest);
+    return inspect(options, manifest.size ? (const char *)manifest.data : NULL, error, error_size);
+}
+
+void engine_rocks_list_strays(struct engine *e, struct buf *names)
+{
+    DIR *dir = opendir(rocks_of(e)->path);
+    for (uint64_t file; (file = dir_next_sst(dir));)
+        if (!rocks_file_is_live(rocks_of(e), file))
+            buf_printf(names, "%06llu.sst%c", (unsigned long long)file, 0);
+    if (dir) (void)closedir(dir);
 }

@@ -46,7 +46,7 @@ struct engine_rocks {
     rocksdb_ingestexternalfileoptions_t *ingest_options;
     rocksdb_envoptions_t *env_options;
     struct rocks_fs *fs;
-    bool encrypts;
+    bool encrypts, is_read_only;
     engine_class_fn *class_of;
     engine_due_fn *due_of;
     atomic_bool has_pieces; /* If it is false, a batch has no pieces to replace or wipe. */
@@ -83,6 +83,7 @@ struct engine_rocks {
     size_t joining_bytes;          /* The divided rows that blocking reads are putting together. */
     pthread_cond_t has_joined;
     char last_error[400];
+    struct opening *opening; /* NULL once the store is open. */
 };
 
 struct engine_iter {

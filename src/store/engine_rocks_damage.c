@@ -155,6 +155,7 @@ static int file_next(const rocksdb_livefiles_t *files, uint64_t from, uint64_t *
 static void damage_mark(struct engine_rocks *r, uint64_t number, bool is_damaged)
 {
     char name[32];
+    if (r->is_read_only) return;
     (void)snprintf(name, sizeof name, DAMAGE_MARK "%06llu", (unsigned long long)number);
     int dir = open(r->path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (dir < 0) return;

@@ -561,7 +561,7 @@ int rocks_ingest_source(struct engine_rocks *r, struct engine_source *source, bo
 int rocks_ingest(struct engine *e, struct engine_source *source)
 {
     struct engine_rocks *r = rocks_of(e);
-    int error = rocks_ingest_source(r, source, false);
+    int error = r->is_read_only ? -EROFS : rocks_ingest_source(r, source, false);
     /* The next attempt may succeed with this space, unless another program takes it. */
     uint64_t kept = r->reserve_bytes / RESERVE_KEPT_DIVISOR;
     if (error == -ENOSPC) rocks_fs_shrink_reserve(r->fs, kept);

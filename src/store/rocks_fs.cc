@@ -2,6 +2,7 @@
 #include "store/rocks_gate.h"
 #include "store/rocks_calls.h"
 #include "store/rocks_crypt.hh"
+#include "store/rocks_manifest.hh"
 #include "store/rocks_stand_in.hh"
 
 #include <fcntl.h>
@@ -135,12 +136,14 @@ class Guard : public rocksdb::FileSystemWrapper
     uint64_t rate = 0; /* Read limit in bytes per second; 0 for none. */
     /* A read has failed for another reason than damage. */
     std::atomic<bool> unreadable{false};
-    std::atomic<int> shortage{0};         /* The errno of a shortage that outlasted all retries. */
+    std::atomic<int> shortage{0}; /* The errno of a shortage that outlasted all retries. */
+    bool is_read_only = false;
     std::atomic<int64_t> nowait_files{0}; /* How many more files may get a second descriptor. */
 
     Guard(const char *path, void (*on_fatal)(void *ctx, const char *why), void *on_fatal_ctx,
-          struct rocks_fs_plan *tests)
-        : FileSystemWrapper(rocksdb::FileSystem::Default()), path_size(strlen(path)),
+          struct rocks_fs_plan *tests,
+          const std::shared_ptr<rocksdb::FileSystem> &below = rocksdb::FileSystem::Default())
+        : FileSystemWrapper(below), path_size(strlen(path)),
           ingest(std::string(path) + "/" INGEST_DIR "/"), reserve(std::string(path) + RESERVE_FILE),
           fatal(on_fatal), ctx(on_fatal_ctx), plan(tests)
     {
@@ -170,6 +173,7 @@ class Guard : public rocksdb::FileSystemWrapper
     /* Every operation that modifies a file goes through this function, which enforces INV-FS-1. */
     template <class Call> IOStatus change(unsigned kind, const std::string &file, Call call)
     {
+        if (is_read_only) return status_of(file, EROFS);
         if (stopped)
             return IOStatus::IOError(file,
                                      "the storage engine has stopped after an earlier I/O error");
@@ -276,7 +280,7 @@ class Guard : public rocksdb::FileSystemWrapper
      * stopped, deletions are skipped silently. */
     IOStatus DeleteFile(const std::string &f, const IOOptions &o, IODebugContext *d) override
     {
-        if (stopped) return IOStatus::OK();
+        if (stopped || is_read_only) return IOStatus::OK();
         IOStatus s = injected_fault(ROCKS_FS_DELETE, f);
         return s.ok() ? target()->DeleteFile(f, o, d) : s;
     }
@@ -517,6 +521,7 @@ struct rocks_fs {
     struct rocks_fs_plan *plan;
     /* `guard` serves the open store, and `outside` the work on its files while it is closed. */
     std::shared_ptr<Guard> guard, outside;
+    std::shared_ptr<ManifestFileSystem> manifests;
     std::shared_ptr<EncryptedFileSystem> encrypted; /* Null without a keyring. */
     std::shared_ptr<StandInFileSystem> stand_ins;
     std::unique_ptr<rocksdb::Env> env;
@@ -546,8 +551,9 @@ struct rocks_fs *rocks_fs_new(const char *path, struct keyring *keyring,
     fs->path = path;
     fs->keyring = keyring;
     fs->plan = plan;
-    fs->guard = std::make_shared<Guard>(path, fatal, ctx, plan);
-    fs->outside = std::make_shared<Guard>(path, nullptr, nullptr, nullptr);
+    fs->manifests = std::make_shared<ManifestFileSystem>(path);
+    fs->guard = std::make_shared<Guard>(path, fatal, ctx, plan, fs->manifests);
+    fs->outside = std::make_shared<Guard>(path, nullptr, nullptr, nullptr, fs->manifests);
     std::shared_ptr<rocksdb::FileSystem> top = fs->guard;
     if (keyring) top = fs->encrypted = std::make_shared<EncryptedFileSystem>(top, keyring);
     fs->stand_ins = std::make_shared<StandInFileSystem>(top);
@@ -559,6 +565,17 @@ struct rocks_fs *rocks_fs_new(const char *path, struct keyring *keyring,
 void rocks_fs_free(struct rocks_fs *fs)
 {
     delete fs;
+}
+
+void rocks_fs_make_read_only(struct rocks_fs *fs, const char *manifest)
+{
+    fs->guard->is_read_only = fs->outside->is_read_only = true;
+    if (manifest) fs->manifests->substitute(manifest);
+}
+
+enum rocks_manifest_state rocks_fs_manifest_state(struct rocks_fs *fs)
+{
+    return fs->manifests->state();
 }
 
 rocksdb_env_t *rocks_fs_env(struct rocks_fs *fs)
@@ -690,7 +707,7 @@ static bool cannot_open(struct rocks_fs *fs, rocksdb_t *db, uint64_t file, bool 
     if (s.ok()) *number_offset = reader.GetTableProperties()->external_sst_file_global_seqno_offset;
     if (s.ok() && strictly)
         s = check_sequence_number(db, fs->sst_path(file), *reader.GetTableProperties());
-    return is_damage(s) && !guard->unreadable && file_bytes(fs->sst_path(file));
+    return is_damage(s) && !guard->unreadable;
 }
 
 bool rocks_fs_cannot_open(struct rocks_fs *fs, rocksdb_t *db, uint64_t file, bool strictly)
@@ -708,6 +725,7 @@ void rocks_fs_tolerate(struct rocks_fs *fs, rocksdb_options_t *options, uint64_t
         return table->filter_policy.reset();
     }
     options->rep.verify_sst_unique_id_in_manifest = false;
+    options->rep.skip_checking_sst_file_sizes_on_db_open = true;
     fs->stand_ins->replace(fs->sst_path(file));
 }
 

@@ -38,7 +38,8 @@
 extern "C" {
 #endif
 
-#define INGEST_DIR "ingest"
+#define INGEST_DIR      "ingest"
+#define MANIFEST_PREFIX "MANIFEST-"
 
 enum rocks_fs_call {
     ROCKS_FS_CREATE = 1,
@@ -72,6 +73,15 @@ struct rocks_fs *rocks_fs_new(const char *path, struct keyring *keyring,
                               void (*fatal)(void *ctx, const char *why), void *ctx,
                               struct rocks_fs_plan *plan);
 void rocks_fs_free(struct rocks_fs *fs); /* Call only after the store is closed. */
+/* Makes every change of a file fail. Unless `manifest` is NULL, the store reads that file instead
+ * of the one that CURRENT names. Call it before the store is opened. */
+void rocks_fs_make_read_only(struct rocks_fs *fs, const char *manifest);
+enum rocks_manifest_state {
+    ROCKS_MANIFEST_CONFIRMED, /* It has all that its copy has (rocks_manifest.hh). */
+    ROCKS_MANIFEST_ALONE,     /* It has no copy. */
+    ROCKS_MANIFEST_DIFFERS,
+};
+enum rocks_manifest_state rocks_fs_manifest_state(struct rocks_fs *fs);
 /* These functions enlarge the reserve to at least `bytes`, or reduce it to at most `bytes`. They
  * ignore errors, so a file system without fallocate has no reserve. */
 void rocks_fs_grow_reserve(struct rocks_fs *fs, uint64_t bytes);
@@ -117,7 +127,7 @@ enum rocks_verdict {
 /* Verifies all checksums of an SST. Unless it is intact, writes a one-line reason to `why`. */
 enum rocks_verdict rocks_fs_verify(struct rocks_fs *fs, const struct rocks_check *check, char *why,
                                    size_t why_size);
-/* Returns true if the SST with this number exists, but is too damaged to be opened. With
+/* Returns true if the SST with this number is missing, or is too damaged to be opened. With
  * `strictly`, a damaged filter or sequence number counts too, although the rows are readable. `db`
  * is the open store. With NULL instead, every sequence number but 0 counts as damaged. */
 bool rocks_fs_cannot_open(struct rocks_fs *fs, rocksdb_t *db, uint64_t file, bool strictly);

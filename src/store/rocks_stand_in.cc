@@ -4,6 +4,7 @@
 #include <rocksdb/sst_file_writer.h>
 #include <rocksdb/table.h>
 
+#include <algorithm>
 #include <cstring>
 
 using rocksdb::IOStatus;
@@ -94,5 +95,17 @@ IOStatus StandInFileSystem::NewRandomAccessFile(const std::string &f, const rock
     }
     IOStatus s = target()->NewRandomAccessFile(f, o, r, d);
     if (s.ok() && masks.count(f)) r->reset(new Masked(std::move(*r), masks.at(f)));
+    return s;
+}
+
+IOStatus StandInFileSystem::GetChildren(const std::string &dir, const rocksdb::IOOptions &o,
+                                        std::vector<std::string> *r, rocksdb::IODebugContext *d)
+{
+    IOStatus s = target()->GetChildren(dir, o, r, d);
+    for (const auto &[file, sst] : contents) {
+        std::string name = file.substr(file.rfind('/') + 1);
+        bool is_inside = file == dir + name || file == dir + "/" + name;
+        if (is_inside && std::find(r->begin(), r->end(), name) == r->end()) r->push_back(name);
+    }
     return s;
 }

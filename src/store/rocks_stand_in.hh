@@ -1,5 +1,5 @@
-/* Replaces the SST files that RocksDB cannot open, because their footer, properties or top-level
- * index are damaged. RocksDB refuses to open a store with such a file, and fails every iterator if
+/* Replaces the SST files that RocksDB cannot open, because they are missing, or their footer,
+ * properties or top-level index are damaged. RocksDB refuses to open a store with such a file, and fails every iterator if
  * the file is in level 0.
  *
  * A *stand-in* exists only in memory, and leaves the file on disk as it is. It is a valid SST
@@ -38,6 +38,9 @@ class StandInFileSystem : public rocksdb::FileSystemWrapper
     rocksdb::IOStatus NewRandomAccessFile(const std::string &f, const rocksdb::FileOptions &o,
                                           std::unique_ptr<rocksdb::FSRandomAccessFile> *r,
                                           rocksdb::IODebugContext *d) override;
+    /* Also lists the missing files that have a stand-in. */
+    rocksdb::IOStatus GetChildren(const std::string &dir, const rocksdb::IOOptions &o,
+                                  std::vector<std::string> *r, rocksdb::IODebugContext *d) override;
 
   private:
     std::map<std::string, std::string> contents;

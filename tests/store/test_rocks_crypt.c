@@ -460,7 +460,13 @@ TEST(a_truncated_or_replaced_file_is_detected_when_the_store_opens)
     for (enum damage damage = TRUNCATED; damage < DAMAGE_KINDS; damage++) {
         struct store s;
         open_and_damage(&s, damage);
-        expect_refusal(&s, "is damaged (Corruption");
+        if (damage == OTHER_FILE) {
+            expect_refusal(&s, "is damaged (Corruption");
+        } else {
+            reopen(&s);
+            assert_true(s.engine->ops->suspects_damage(s.engine));
+            assert_int_equal(read_rows(&s, rows_of(0, 200, 2)), ENGINE_E_IO);
+        }
         store_deinit(&s);
     }
 }

@@ -1,0 +1,46 @@
+/* Opens a storage engine on RocksDB (engine.h) only to read it.
+ *
+ * A store that is opened for writing deletes every SST that its manifest does not list, so a
+ * damaged manifest would cost intact files. Tools therefore use this way, and so does a server
+ * until it has compared the store with its log.
+ *
+ * INV-INSPECT-1: nothing in the store's directory is created, changed, renamed or deleted.
+ *
+ * Threading: the functions block. The caller holds the lock of the data directory. */
+#ifndef SYNOD_STORE_ENGINE_INSPECT_H
+#define SYNOD_STORE_ENGINE_INSPECT_H
+
+#include "store/engine.h"
+
+enum engine_condition : uint8_t {
+    ENGINE_READABLE, /* Single files may still be damaged. */
+    ENGINE_NO_STORE, /* The directory is missing, or has no data. */
+    ENGINE_DAMAGED,
+    ENGINE_IN_REPAIR,   /* A repair is pending, which only engine_rocks_open can finish. */
+    ENGINE_UNAVAILABLE, /* It lacks a key, a permission or a resource, or the disk fails. */
+};
+
+struct engine_inspection {
+    enum engine_condition condition;
+    /* Set for ENGINE_READABLE, and if the repair has not begun. The caller closes it. Ingestions
+     * fail with -EROFS. */
+    struct engine *engine;
+    uint64_t sequence; /* Higher in a later state of the same store. */
+    /* The manifest differs from its copy (rocks_manifest.hh), so the SSTs that it does not list may
+     * have rows that exist nowhere else. */
+    bool is_doubtful;
+};
+
+/* Writes a line with the cause and the remedy to `error` unless it returns an engine. */
+[[nodiscard]] struct engine_inspection
+engine_rocks_inspect(const struct engine_rocks_options *options, char *error, size_t error_size);
+/* The same, but ignores the file CURRENT, and reads the newest copy of the manifest, or else the
+ * newest manifest. */
+[[nodiscard]] struct engine_inspection
+engine_rocks_inspect_copy(const struct engine_rocks_options *options, char *error,
+                          size_t error_size);
+
+/* Appends the name of each SST that the manifest does not list to `names`, with its NUL. */
+void engine_rocks_list_strays(struct engine *e, struct buf *names);
+
+#endif
