@@ -63,13 +63,15 @@ int host_make_directories(const char *path)
 static int files_lock(struct host *h, const char *dir, char *error, size_t error_size)
 {
     char pid[32] = "";
-    h->lock_fd = openat(h->dir_fd, FILES_LOCK, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+    int access = h->read_only ? O_RDONLY : O_RDWR | O_CREAT;
+    h->lock_fd = openat(h->dir_fd, FILES_LOCK, access | O_CLOEXEC, 0600);
+    if (h->lock_fd < 0 && h->read_only && errno == ENOENT) return 0;
     if (h->lock_fd < 0) {
         int failed = -errno;
         (void)snprintf(
             error, error_size,
-            "cannot write in data directory '%s': %s; check its owner, permissions and free space",
-            dir, strerror(-failed));
+            "cannot %s in data directory '%s': %s; check its owner, permissions and free space",
+            h->read_only ? "read" : "write", dir, strerror(-failed));
         return failed;
     }
     int locked = flock(h->lock_fd, LOCK_EX | LOCK_NB);
@@ -79,7 +81,7 @@ static int files_lock(struct host *h, const char *dir, char *error, size_t error
     }
     if (locked == 0) {
         int n = snprintf(pid, sizeof pid, "%ld\n", (long)getpid());
-        if (ftruncate(h->lock_fd, 0) == 0)
+        if (!h->read_only && ftruncate(h->lock_fd, 0) == 0)
             (void)!pwrite(h->lock_fd, pid, (size_t)n, 0); /* only for the error message below */
         return 0;
     }
@@ -169,7 +171,7 @@ int files_start(struct host *h, const char *dir, char *error, size_t error_size)
 {
     char **names;
     size_t count;
-    int failed = host_make_directories(dir);
+    int failed = h->read_only ? 0 : host_make_directories(dir);
     if (failed == 0) {
         h->dir_fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
         if (h->dir_fd < 0) failed = -errno;
@@ -182,7 +184,7 @@ int files_start(struct host *h, const char *dir, char *error, size_t error_size)
         return failed;
     }
     failed = files_lock(h, dir, error, error_size);
-    if (failed) return failed;
+    if (failed || h->read_only) return failed;
     files_make_private(h, dir);
 
     failed = files_collect(h, FILES_NEW, &names, &count);
@@ -257,10 +259,10 @@ static int files_create(struct host *h, const char *name, uint64_t size)
 
 static int files_open_fd(struct host *h, const char *name, bool *direct)
 {
-    int durable = O_DIRECT | O_DSYNC;
-    int fd = openat(h->dir_fd, name, O_RDWR | durable | O_CLOEXEC);
+    int durable = O_DIRECT | O_DSYNC, flags = (h->read_only ? O_RDONLY : O_RDWR) | O_CLOEXEC;
+    int fd = openat(h->dir_fd, name, flags | durable);
     *direct = fd >= 0;
-    if (fd < 0 && errno == EINVAL) fd = openat(h->dir_fd, name, O_RDWR | O_DSYNC | O_CLOEXEC);
+    if (fd < 0 && errno == EINVAL) fd = openat(h->dir_fd, name, flags | O_DSYNC);
     return fd < 0 ? -errno : fd;
 }
 
@@ -272,12 +274,12 @@ int files_open(struct io *io, const char *name, uint64_t create_size, struct io_
     if (h->dir_fd < 0 || !files_name_ok(name)) return -EINVAL;
     int fd = files_open_fd(h, name, &direct);
     if (fd == -ENOENT && create_size > 0) {
-        int failed = files_create(h, name, create_size);
+        int failed = h->read_only ? -EROFS : files_create(h, name, create_size);
         if (failed) return failed;
         fd = files_open_fd(h, name, &direct);
     }
     if (fd < 0) return fd;
-    if (fsync(fd) != 0) {
+    if (!h->read_only && fsync(fd) != 0) {
         int failed = -errno;
         close(fd);
         return failed;

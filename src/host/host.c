@@ -210,6 +210,7 @@ struct host *host_new(const struct host_options *options, char *error, size_t er
     h->log = options->log;
     h->log_ctx = options->log_ctx;
     h->dir_fd = h->lock_fd = -1;
+    h->read_only = options->read_only;
     host_init_lists(h);
     pthread_mutex_init(&h->files_mutex, NULL);
     h->pool =

@@ -20,6 +20,9 @@ struct host_options {
     /* The path of the node's data directory. It is created if missing, and locked (flock on the
      * file "LOCK") until host_free. NULL means no file access, as for clients and tests. */
     const char *data_dir;
+    /* The directory must exist, and nothing in it is created or changed, so it may be on a
+     * read-only mount. It is locked if it has the file "LOCK". */
+    bool read_only;
     enum host_backend backend;
     enum host_writes writes;
     unsigned pool_threads;   /* threads for io_work; 0 means 2 */

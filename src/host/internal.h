@@ -261,6 +261,7 @@ struct host {
     struct fault fault;
     uint16_t shared_ports[HOST_SHARED_PORTS];
     int dir_fd, lock_fd; /* -1 without a data directory */
+    bool read_only;
     /* Protects the list of open files, because any thread may open and close files. */
     pthread_mutex_t files_mutex;
     struct list files;

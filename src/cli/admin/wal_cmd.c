@@ -28,8 +28,9 @@ static int print_log(const char *dir, const struct key_source *source, bool dump
     struct keyring *keyring;
     if (access(dir, R_OK | X_OK) != 0)
         return cli_fail("cannot read the data directory '%s': %s", dir, strerror(errno));
-    struct host *host = host_new(&(struct host_options){.data_dir = dir, .backend = HOST_EPOLL},
-                                 error, sizeof error);
+    struct host *host =
+        host_new(&(struct host_options){.data_dir = dir, .read_only = true, .backend = HOST_EPOLL},
+                 error, sizeof error);
     if (!host) return cli_fail("%s", error);
     if (!key_source_load(source, &masters, error, sizeof error) ||
         !wal_load_keyring(host_io(host), masters, &keyring, error, sizeof error)) {
