@@ -412,7 +412,7 @@ static int recover(struct recover *r, int dir_count, char **dirs)
     if (r->node.witness)
         return cli_fail("a witness cannot hold the data; copy its directory to a host for data, "
                         "and run `synod recover DIR` there");
-    int failed = recover_dir_discard(dir);
+    int failed = r->dry_run ? 0 : recover_dir_discard(dir);
     int status = failed ? fail_to_move(r, failed) : make_plan(r, dir_count, dirs);
     if (status != EXIT_DONE || r->dry_run) return status;
     if (!r->yes && !confirm())
@@ -422,7 +422,9 @@ static int recover(struct recover *r, int dir_count, char **dirs)
 
 static int recover_locked(struct recover *r, int dir_count, char **dirs)
 {
-    r->lock = host_new(&(struct host_options){.data_dir = r->node.data_dir, .backend = HOST_EPOLL},
+    r->lock = host_new(&(struct host_options){.data_dir = r->node.data_dir,
+                                              .read_only = r->dry_run,
+                                              .backend = HOST_EPOLL},
                        r->error, sizeof r->error);
     if (!r->lock)
         return cli_fail("%s\nThe node must be stopped: run `systemctl stop synod`, or for a "

@@ -4,6 +4,7 @@
 #include "base/io_psk.h"
 #include "cli/server/lanes.h"
 #include "cli/server/security.h"
+#include "cli/server/store_open.h"
 #include "node/cluster/map_file.h"
 #include "node/wire/identity.h"
 #include "node/wire/peer_auth.h"
@@ -23,6 +24,7 @@ struct directory {
     struct host *own_host;
     struct identity identity;
     char path[PATH_MAX];
+    char damage[1024]; /* why its node cannot start, or empty */
 };
 
 static const struct directory *directory_at(const struct recover_survey *s, size_t i)
@@ -78,7 +80,7 @@ static int read_directory(struct recover_survey *s, struct directory *d)
 {
     struct survivor *v = &d->survivor;
     struct master_keys *masters;
-    char error[512];
+    char error[sizeof d->damage] = "";
     if (s->cluster && s->cluster != d->identity.cluster)
         return cli_fail("'%s' and '%s' belong to different clusters; leave one out, or move this "
                         "host's data away with `synod recover --set-aside`",
@@ -92,7 +94,11 @@ static int read_directory(struct recover_survey *s, struct directory *d)
         v->keyring = NULL;
     }
     v->is_witness = d->identity.witness;
-    v->engine = recover_open_engine(d->path, v->keyring, error, sizeof error);
+    struct store_opening store = store_read(v->io, d->path, v->keyring, error, sizeof error);
+    char *remedy = strstr(error, "; "); /* It is meant for a node that starts. */
+    if (store.verdict == DIRECTORY_DAMAGED && remedy) *remedy = 0;
+    if (store.verdict == DIRECTORY_DAMAGED) strcpy(d->damage, error);
+    v->engine = store.engine;
     if (!v->engine || !survivor_open(v, error, sizeof error))
         return cli_fail("cannot read '%s': %s\nTo recover without that directory, leave it out; if "
                         "it is this host's, first run `synod recover --set-aside`.",
@@ -108,9 +114,9 @@ static int add_lane(struct recover_survey *s, const char *dir, unsigned lane, st
     int status = EXIT_DONE;
     lanes_directory(dir, lane, d->path);
     if (!host)
-        host = d->own_host =
-            host_new(&(struct host_options){.data_dir = d->path, .backend = HOST_EPOLL}, error,
-                     sizeof error);
+        host = d->own_host = host_new(
+            &(struct host_options){.data_dir = d->path, .read_only = true, .backend = HOST_EPOLL},
+            error, sizeof error);
     d->survivor.name = d->path;
     d->survivor.io = host ? host_io(host) : NULL;
     if (!host)
@@ -262,7 +268,7 @@ static bool can_vote(const struct recover_survey *s, const struct probes *all, u
     for (size_t i = 0; i < all->count; i++)
         if (all->probe[i].node.id == node && all->probe[i].is_member) return true;
     const struct directory *d = directory_of(s, node);
-    return d && !d->identity.rolled_back && !d->survivor.log_is_damaged &&
+    return d && !d->identity.rolled_back && !d->damage[0] && !d->survivor.log_is_damaged &&
            !d->survivor.unreadable_count;
 }
 
@@ -320,6 +326,7 @@ void recover_survey_print(const struct recover_survey *s)
         if (d->survivor.unreadable_count)
             printf("; %u slots are unreadable", d->survivor.unreadable_count);
         puts(d->survivor.log_is_damaged ? "; its log is damaged, and is used up to there" : "");
+        if (d->damage[0]) printf("          damaged: %s\n", d->damage);
     }
     for (struct reader map = reader_of(buf_bytes(&s->map)); next_row(&map, RING_ROW_NODE, &row);)
         if (row.node.state != RING_NODE_REMOVED && !directory_of(s, row.node.id))

@@ -28,7 +28,7 @@ int recover_survey_check(const struct recover_survey *s, bool accepts_majority);
 /* Prints the survivors with their damage, and the nodes that are taken for lost. */
 void recover_survey_print(const struct recover_survey *s);
 
-/* Opens a storage engine in `dir` for a command that runs without a node. */
+/* Creates the storage engine of a recovery in `dir`. */
 struct engine *recover_open_engine(const char *dir, struct keyring *keyring, char *error,
                                    size_t error_size);
 

@@ -4,7 +4,7 @@
 
 /* For a node whose own data cannot be used. */
 #define ADVICE_REJOIN                                                                              \
-    "move the data directory away, and join the node again or, if it has the only copy, restore "  \
-    "a backup"
+    "run `synod recover` if no other node has the data, or else `synod recover --set-aside` to "   \
+    "join the node again through its seeds"
 
 #endif

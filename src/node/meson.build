@@ -124,6 +124,7 @@ node_sources = files(
   'cluster/bootstrap.c',
   'cluster/cluster_id.c',
   'cluster/colocation_rules.c',
+  'cluster/directory_check.c',
   'cluster/disk_rollback.c',
   'cluster/handshake.c', 'cluster/invariants.c',
   'cluster/health.c',

@@ -1,6 +1,7 @@
 /* Implements the test harness of cluster.h. */
 #include "cluster.h"
 
+#include "node/cluster/directory_check.h"
 #include "node/groups/groups.h"
 #include "features/backup/archive/catalog.h"
 #include "features/backup/archive/replay.h"
@@ -122,7 +123,10 @@ void cluster_start(struct cluster *c, uint32_t node)
     discard_rolled_back_disk(m);
     m->engine = engine_mem_open(m->disk);
     m->config.engine = m->engine;
-    m->node = node_new(world_io(c->w, m->host), &m->config, error, sizeof error);
+    struct io *io = world_io(c->w, m->host);
+    bool is_sound =
+        directory_check(io, m->config.keyring, m->engine, error, sizeof error) == DIRECTORY_SOUND;
+    m->node = is_sound ? node_new(io, &m->config, error, sizeof error) : NULL;
     world_leave(c->w, m->host);
     if (!m->node) fail_msg("node %u failed to start: %s", node + 1, error);
 }

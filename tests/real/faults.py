@@ -537,7 +537,7 @@ def a_byte_flipped_before_the_tail_keeps_the_node_from_starting(env):
         last = n.log_text().strip().splitlines()[-1]
         expect("corrupt" in last or "damaged" in last, "the log does not name the problem:", last)
         expect(os.path.basename(path) in last, "the log does not name the file:", last)
-        expect("join the node again" in last and "restore a backup" in last, "the log does not say what to do:", last)
+        expect("`synod recover`" in last and "`synod recover --set-aside`" in last, "the log does not say what to do:", last)
         load.wait_progress(50)
     load.check(c.others(n)[0])
 

@@ -1,6 +1,7 @@
 /* Starts, kills and wipes the nodes on simulated hosts, and periodically checks invariants by
  * inspecting their state. */
 #include "base/array.h"
+#include "node/cluster/directory_check.h"
 #include "node/cluster/cluster.h"
 #include "node/core/evaluation.h"
 #include "node/replica/receipts.h"
@@ -135,7 +136,9 @@ bool member_start(struct member *m)
     world_enter(s->w, m->host);
     world_log(s->w, m->host, "starting (start number %u)", m->start_count);
     SIM_COUNT(s, starts);
-    if (member_encryption_open(m, error, sizeof error)) {
+    if (member_encryption_open(m, error, sizeof error) &&
+        directory_check(world_io(s->w, m->host), m->config.keyring, m->config.engine, error,
+                        sizeof error) == DIRECTORY_SOUND) {
         struct node_config config = m->config;
         if (m->has_wrong_option) config.timing.lease_ms += NODE_LEASE_MS + 1;
         m->node = node_new(world_io(s->w, m->host), &config, error, sizeof error);

@@ -6,12 +6,10 @@
 #include "cli/admin/recover.h"
 #include "cli/options.h"
 #include "cli/server/lanes.h"
+#include "cli/server/store_open.h"
 #include "crypto/keyring.h"
 #include "host/host.h"
 #include "node/node.h"
-#include "shard/key_layout.h"
-#include "shard/sweep.h"
-#include "store/engine.h"
 #include "store/wal.h"
 
 #include <errno.h>
@@ -30,7 +28,13 @@ struct data_directory {
     uint32_t count;
 };
 
-static bool open_all(struct data_directory *p, const char *dir, char *error, size_t size)
+static void print_warning(void *, enum log_level, const char *message)
+{
+    fprintf(stderr, "warning: %s\n", message);
+}
+
+static bool open_all(struct data_directory *p, const char *dir, bool writes, char *error,
+                     size_t size)
 {
     char path[4096];
     snprintf(path, sizeof path, "%s/identity", dir);
@@ -40,7 +44,9 @@ static bool open_all(struct data_directory *p, const char *dir, char *error, siz
                  strerror(errno));
         return false;
     }
-    p->host = host_new(&(struct host_options){.data_dir = dir, .backend = HOST_EPOLL}, error, size);
+    p->host = host_new(
+        &(struct host_options){.data_dir = dir, .read_only = !writes, .backend = HOST_EPOLL}, error,
+        size);
     struct master_keys *masters;
     if (!p->host || !key_source_load(&p->key_source, &masters, error, size) ||
         !wal_load_keyring(host_io(p->host), masters, &p->keyring, error, size))
@@ -49,15 +55,13 @@ static bool open_all(struct data_directory *p, const char *dir, char *error, siz
         keyring_free(p->keyring);
         p->keyring = NULL;
     }
-    snprintf(path, sizeof path, "%s/engine", dir);
-    p->engine = engine_rocks_open(&(struct engine_rocks_options){.path = path,
-                                                                 .cache_bytes = 32u << 20,
-                                                                 .keyring = p->keyring,
-                                                                 .class_of = keys_database_bit,
-                                                                 .due_of = sweep_row_due_ms},
-                                  error, size);
-    return p->engine && node_surviving_replicas(host_io(p->host), p->keyring, p->engine, &p->list,
-                                                &p->count, error, size);
+    struct io *io = host_io(p->host);
+    struct engine_rocks_options options = {.cache_bytes = 32u << 20, .keyring = p->keyring};
+    struct store_opening store = writes ? store_open(io, dir, options, print_warning, error, size)
+                                        : store_read(io, dir, p->keyring, error, size);
+    p->engine = store.engine;
+    return p->engine && store.verdict == DIRECTORY_SOUND &&
+           node_surviving_replicas(io, p->keyring, p->engine, &p->list, &p->count, error, size);
 }
 
 static void close_all(struct data_directory *p)
@@ -154,7 +158,7 @@ static int recover(struct data_directory *p, int count, char **names, bool yes)
 int group_recover(const char *command, const struct recover_options *o, int count, char **args)
 {
     struct data_directory p = {o->keys};
-    char error[512];
+    char error[1024];
     if (count == 0) return cli_usage(command, "missing argument: the data directory");
     if (count == 1 && o->yes) return cli_usage(command, "--yes needs the groups to recover");
     if (count > 1 && o->json)
@@ -163,7 +167,7 @@ int group_recover(const char *command, const struct recover_options *o, int coun
         return cli_fail("nothing was changed; use `synod recover`, which also reads the backup and "
                         "keeps transactions whole; only if no host has room for all data, add "
                         "--in-place");
-    if (!open_all(&p, args[0], error, sizeof error)) {
+    if (!open_all(&p, args[0], count > 1, error, sizeof error)) {
         close_all(&p);
         return cli_fail("%s", error);
     }

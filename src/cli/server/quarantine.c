@@ -69,7 +69,24 @@ static int link_keys(int from, int to)
     return linked || errno == ENOENT || errno == EEXIST ? 0 : -errno;
 }
 
-static int move_to_quarantine(const char *dir, const char *name)
+/* Moves the files in `names`, each of which ends with a NUL, between two folders "engine". */
+static int move_engine_files(int from, int to, const struct buf *names)
+{
+    if (mkdirat(to, "engine", 0700) != 0) return -errno;
+    int source = openat(from, "engine", O_RDONLY | O_DIRECTORY | O_CLOEXEC),
+        target = source < 0 ? -1 : openat(to, "engine", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    bool good = target >= 0 && fsync(to) == 0 && fsync(from) == 0;
+    const char *name = (const char *)names->data, *end = name + names->size;
+    for (; good && name < end; name += strlen(name) + 1)
+        good = renameat(source, name, target, name) == 0;
+    int failed = good && fsync(target) == 0 && fsync(source) == 0 ? 0 : -errno;
+    if (source >= 0) close(source);
+    if (target >= 0) close(target);
+    return failed;
+}
+
+/* Moves only `engine_files`, unless that is NULL. */
+static int move_to_quarantine(const char *dir, const char *name, const struct buf *engine_files)
 {
     int from = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC), to = -1, failed = 0;
     if (from < 0) return -errno;
@@ -78,7 +95,8 @@ static int move_to_quarantine(const char *dir, const char *name)
     if (!failed && to < 0) failed = -errno;
     if (!failed) failed = copy_identity(from, to);
     if (!failed) failed = link_keys(from, to);
-    if (!failed) failed = move_all(from, to);
+    if (!failed)
+        failed = engine_files ? move_engine_files(from, to, engine_files) : move_all(from, to);
     if (!failed && (fsync(to) != 0 || fsync(from) != 0)) failed = -errno;
     if (to >= 0) close(to);
     close(from);
@@ -224,7 +242,7 @@ bool quarantine_if_rolled_back(struct io *io, const char *dir, log_line_fn *log,
     uint64_t disk = node_rolled_back_disk_id(io);
     if (!disk) return true;
     snprintf(name, sizeof name, QUARANTINE_PREFIX "%016llx", (unsigned long long)disk);
-    int failed = move_to_quarantine(dir, name);
+    int failed = move_to_quarantine(dir, name, NULL);
     if (!failed) failed = node_reset_for_rejoin(io);
     if (failed) {
         snprintf(error, error_size,
@@ -240,5 +258,26 @@ bool quarantine_if_rolled_back(struct io *io, const char *dir, log_line_fn *log,
              dir, name);
     log(NULL, LOG_LEVEL_WARN, line);
     delete_oldest(dir, name, log);
+    return true;
+}
+
+bool quarantine_engine_files(struct io *io, const char *dir, const struct buf *names,
+                             log_line_fn *log, char *error, size_t error_size)
+{
+    char name[64], line[1024];
+    snprintf(name, sizeof name, QUARANTINE_PREFIX "%016llx", (unsigned long long)io_random(io));
+    int failed = move_to_quarantine(dir, name, names);
+    if (failed) {
+        snprintf(error, error_size,
+                 "cannot move the data files that the storage engine's damaged manifest lacks to "
+                 "%s/%s: %s; correct the cause and start the node again",
+                 dir, name, strerror(-failed));
+        return false;
+    }
+    snprintf(line, sizeof line,
+             "the storage engine's manifest differs from its copy, so the data files that it lacks "
+             "were moved to %s/%s; the write-ahead log has their writes; check the disk",
+             dir, name);
+    log(NULL, LOG_LEVEL_WARN, line);
     return true;
 }

@@ -15,6 +15,10 @@
  * move. Returns false, with a message in `error`, if the move fails. */
 bool quarantine_if_rolled_back(struct io *io, const char *dir, log_line_fn *log, char *error,
                                size_t error_size);
+/* Moves files of the closed storage engine to a new quarantine. Each of the `names` ends with a
+ * NUL. Returns false, with a message in `error`, if the move fails. */
+bool quarantine_engine_files(struct io *io, const char *dir, const struct buf *names,
+                             log_line_fn *log, char *error, size_t error_size);
 /* Counts the quarantines in the data directory `dir`, or only those whose data was not completely
  * encrypted when it was set aside. */
 uint32_t quarantine_count(const char *dir, bool only_plaintext);

@@ -19,6 +19,7 @@
 #include "cli/server/redis_files.h"
 #include "cli/server/security.h"
 #include "cli/server/start_check.h"
+#include "cli/server/store_open.h"
 #include "host/host.h"
 #include "node/cluster/map_file.h"
 #include "node/core/event_log.h"
@@ -26,8 +27,6 @@
 #include "node/node.h"
 #include "ring/parameters.h"
 #include "store/engine.h"
-#include "shard/key_layout.h"
-#include "shard/sweep.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -493,7 +492,6 @@ static bool open_host_and_engine(struct server *s, const struct server_options *
     static const enum host_backend backends[] = {[SERVER_IO_AUTO] = HOST_AUTO,
                                                  [SERVER_IO_URING] = HOST_URING,
                                                  [SERVER_IO_EPOLL] = HOST_EPOLL};
-    char path[4096];
 
     snprintf(reason_path, sizeof reason_path, "%s/" EVENT_LOG_EXIT_FILE, o->data_dir);
     /* With huge pages, a partly filled buffer takes up to 2 MiB more than its contents. */
@@ -519,19 +517,15 @@ static bool open_host_and_engine(struct server *s, const struct server_options *
         return false;
     if (!quarantine_if_rolled_back(host_io(s->host), o->data_dir, log_line, error, error_size))
         return false;
-    encryption_count_quarantines(&s->encryption);
-    snprintf(path, sizeof path, "%s/engine", o->data_dir);
-    s->engine = engine_rocks_open(
-        &(struct engine_rocks_options){.path = path,
-                                       .cache_bytes = (size_t)(memory / BLOCK_CACHE_DIVISOR),
-                                       .keyring = s->encryption.keyring,
-                                       .class_of = keys_database_bit,
-                                       .due_of = sweep_row_due_ms,
-                                       .small_reserve = memory < NODE_SMALL_BUDGET,
-                                       .reclaim_pause_ms = 2000,
-                                       .scale = (uint32_t)o->store_scale,
-                                       .fatal = fatal},
-        error, error_size);
+    struct engine_rocks_options engine = {.cache_bytes = (size_t)(memory / BLOCK_CACHE_DIVISOR),
+                                          .keyring = s->encryption.keyring,
+                                          .small_reserve = memory < NODE_SMALL_BUDGET,
+                                          .reclaim_pause_ms = 2000,
+                                          .scale = (uint32_t)o->store_scale,
+                                          .fatal = fatal};
+    s->engine =
+        store_open(host_io(s->host), o->data_dir, engine, log_line, error, error_size).engine;
+    if (s->engine) encryption_count_quarantines(&s->encryption);
     return s->engine != NULL;
 }
 
@@ -759,7 +753,7 @@ void server_run(struct server_options *options)
     struct server s = {.security = {options, log_line},
                        .encryption = {options, log_line, &s.security},
                        .start_watch = {options, log_line, s.security.certified_name}};
-    char error[512];
+    char error[1024];
 
     log_level_least = options->log_level;
     log_format = options->log_format;
