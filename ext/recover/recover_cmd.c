@@ -27,6 +27,9 @@
 
 #define PARTS_SHOWN_MAX 32
 #define SERVER_OPTIONS  7
+/* With a backup, every log gets an entry in each interval, so the cut for one time is this close to
+ * the end unless the backup has failed. */
+constexpr int64_t UNASKED_CUT_MS_MAX = 10'000;
 
 static const char usage[] =
     "usage: synod recover [options] [DIR ...]\n\n"
@@ -34,12 +37,14 @@ static const char usage[] =
     "host. Each DIR is a copy of another surviving host's data directory. The command reads them,\n"
     "this host's data directory and the backup, and prints what it can recover. After your\n"
     "confirmation, it makes this host the first node of a new cluster with that data. It keeps\n"
-    "the old files, and may be repeated after an interruption.\n\n"
+    "the old files, and may be repeated after an interruption. If all disks were set back, it\n"
+    "offers the newer state in the backup.\n\n"
     "The node's options come from the installed service, as for `synod check`, unless --config,\n"
     "--data or SYNOD_DATA is given.\n";
 
 struct recover {
     bool yes, dry_run, salvage, without_backup, set_aside, hold, has_hold;
+    bool mix_times, has_mix_times, accept_damage;
     const char *backup_id, *backup_until;
     struct server_options node;
     struct options_text text;
@@ -48,7 +53,9 @@ struct recover {
     struct host *lock; /* of the node's data directory */
     struct recover_survey survey;
     struct backup_source backup;
-    int64_t backup_ms; /* 0 if no backup is used */
+    int64_t backup_ms;      /* 0 if no backup is used */
+    bool is_set_back;       /* The disks have lost writes that the backup has. */
+    bool has_two_histories; /* They have also had other writes since, and are left out. */
     struct recovery_plan plan;
     struct progress_bar bar;
     char error[REPLAY_ERROR_MAX];
@@ -64,11 +71,54 @@ static int fail_without_backup(const char *problem)
         problem);
 }
 
+static bool is_disputed(const struct recover *r)
+{
+    return dispute_check(&r->backup.archive, &(struct object_error){0}) == ARCHIVE_REFUSED;
+}
+
+/* Returns true if the survivors' cluster may not continue the backup, by the rules of
+ * features/backup/node/custody.c. */
+static bool is_fenced(const struct recover *r)
+{
+    const struct ring_writer *writers = r->survey.settings.custody.writer;
+    uint64_t owner = catalog_status(r->backup.catalog).owner;
+    struct catalog_span first = catalog_span_at(r->backup.catalog, 0);
+    for (const struct ring_writer *w = writers; w < writers + RING_CUSTODY_WRITERS; w++)
+        if (w->id == owner)
+            return w->end_position && first.group == 0 && first.position > w->end_position &&
+                   first.origin <= w->ballot;
+    return r->survey.map.size;
+}
+
+static uint64_t newest_survivor_ts(const struct recover_survey *s)
+{
+    uint64_t ts = 0;
+    for (size_t i = 0; i < s->count; i++)
+        for (uint32_t k = 0; k < s->survivors[i]->count; k++)
+            ts = u64_max(ts, s->survivors[i]->replica[k].end_ts);
+    return ts;
+}
+
+/* A survivor that only lags also lacks entries and coordinators. It takes a majority, or a dispute
+ * that the cluster has opened after its restart, to show that the disks were set back. */
+static void compare_with_backup(struct recover *r, enum recover_majority majority)
+{
+    const struct recover_survey *s = &r->survey;
+    int64_t point_ms = r->backup.catalog ? catalog_status(r->backup.catalog).restorable_ms : 0;
+    if (!point_ms) return;
+    struct recovery_input input = {s->survivors, s->count, r->backup.catalog};
+    bool has_restarted = is_fenced(r) && is_disputed(r);
+    r->is_set_back =
+        has_restarted || (majority == MAJORITY_ON_DISKS && recovery_backup_is_ahead(&input));
+    r->has_two_histories =
+        has_restarted || (r->is_set_back && newest_survivor_ts(s) > archive_ts_of_ms(point_ms));
+}
+
 static int choose_restore_point(struct recover *r)
 {
     const struct catalog *c = r->backup.catalog;
     struct object_error error;
-    if (!r->backup_until && dispute_check(catalog_archive(c), &error) == ARCHIVE_REFUSED)
+    if (!r->backup_until && !r->has_two_histories && is_disputed(r))
         return cli_fail("two clusters have tried to continue the backup, so its later restore "
                         "points may be those of a copy; choose one with --backup-until");
     if (!catalog_status(c).restorable_ms) return EXIT_DONE;
@@ -76,7 +126,8 @@ static int choose_restore_point(struct recover *r)
     return backup_restore_point("synod recover", c, r->backup_until, &r->backup_ms);
 }
 
-static int open_backup(struct recover *r)
+/* Returns NULL if the backup is open or there is none to use, and otherwise the problem. */
+static const char *open_backup(struct recover *r)
 {
     const struct server_options *o = &r->node;
     char id[17];
@@ -89,16 +140,35 @@ static int open_backup(struct recover *r)
                                .s3_region = o->backup_s3_region,
                                .s3_profile = o->backup_s3_profile,
                                .keys = o->keys};
-    if (r->without_backup || (!args.from && !args.backup_id)) return EXIT_DONE;
-    if (!args.from)
-        return fail_without_backup("the cluster has a backup; give its --backup-target");
+    if (r->without_backup || (!args.from && !args.backup_id)) return NULL;
+    if (!args.from) return "the cluster has a backup; give its --backup-target";
     if (!args.backup_id)
-        return fail_without_backup("no survivor knows the id of the cluster's backup; give the "
-                                   "--backup-id that `synod backup list` shows");
+        return "no survivor knows the id of the cluster's backup; give the --backup-id that "
+               "`synod backup list` shows";
     cli_capture_errors(r->error, sizeof r->error);
     int status = backup_source_open("synod recover", &args, &r->backup);
     cli_capture_errors(NULL, 0);
-    return status == EXIT_DONE ? choose_restore_point(r) : fail_without_backup(r->error);
+    return status == EXIT_DONE ? NULL : r->error;
+}
+
+/* Fails unless a recovery is needed and no node runs. Opens the backup, and chooses its point. */
+static int check_need(struct recover *r)
+{
+    int status = recover_survey_probe(&r->survey);
+    if (status != EXIT_DONE) return status;
+    enum recover_majority majority = recover_survey_majority(&r->survey);
+    const char *problem = open_backup(r);
+    compare_with_backup(r, majority);
+    if (majority != MAJORITY_LOST && !r->is_set_back && !r->salvage) {
+        if (problem) fprintf(stderr, "warning: the backup was not compared: %s\n", problem);
+        return cli_fail("no majority is lost, so nothing was changed: the intact directories and "
+                        "the running nodes suffice for every group; start the stopped nodes, and "
+                        "run `synod doctor`");
+    }
+    status = recover_survey_check_stopped(&r->survey);
+    if (status != EXIT_DONE) return status;
+    if (problem) return fail_without_backup(problem);
+    return r->backup.catalog ? choose_restore_point(r) : EXIT_DONE;
 }
 
 /* ---- the plan ---- */
@@ -132,7 +202,8 @@ static const char *limit_text(const struct recovery_plan *plan, char *out, size_
         [RECOVERY_NO_REPLICA] = "no survivor has usable newer data for slot",
         [RECOVERY_BEHIND] = "the survivors have missed writes to slot",
         [RECOVERY_HALF_TXN] = "the survivors have only a part of a transaction",
-        [RECOVERY_SHORT_LOG] = "the log is too short to check the transactions of slot"};
+        [RECOVERY_SHORT_LOG] = "the log is too short to check the transactions of slot",
+        [RECOVERY_UNPROVEN] = "the survivors may have missed writes to slot"};
     if (plan->limit == RECOVERY_UNLIMITED || plan->limit == RECOVERY_HALF_TXN)
         return texts[plan->limit];
     snprintf(out, size, "%s %u", texts[plan->limit], plan->limit_slot);
@@ -147,13 +218,47 @@ static void print_loss(const struct recover *r)
         puts("\nLost: any later writes, which only the lost nodes had.");
     else
         printf("\nLost: all writes after %s.\n", time_of(plan->cut_ts, cut));
-    if (plan->cut_ts < plan->newest_ts)
+    if (r->has_two_histories)
+        printf("That includes all writes since the disks were set back, up to %s.\nTo keep those "
+               "instead, start the nodes, and send SYNOD BACKUP FORK.\n",
+               time_of(newest_survivor_ts(&r->survey), newest));
+    if (plan->limit == RECOVERY_UNPROVEN)
+        printf("Some slots have data up to %s, but %s.\nWith --mix-times that data is kept, "
+               "although earlier writes may be missing.\n",
+               time_of(plan->mixed_ts, newest), limit_text(plan, why, sizeof why));
+    else if (plan->cut_ts < plan->newest_ts)
         printf("Some slots have data up to %s, but %s.\nWith --salvage that data is kept, and "
                "transactions may be incomplete.\n",
                time_of(plan->newest_ts, newest), limit_text(plan, why, sizeof why));
     puts(r->salvage ? "Because of --salvage, transactions may be incomplete."
                     : "Every transaction is kept entirely or not at all.");
+    if (r->mix_times)
+        puts("Because of --mix-times, writes may be missing although later ones are kept.");
     puts("Feeds, jobs and snapshots are not recovered.");
+}
+
+/* Either choice may lose writes that the other keeps, and only the operator knows the load. */
+static int check_one_time(const struct recover *r)
+{
+    const struct recovery_plan *plan = &r->plan;
+    char cut[DATE_SIZE], newest[DATE_SIZE], earlier[128] = "";
+    if (plan->limit != RECOVERY_UNPROVEN) return EXIT_DONE;
+    int64_t left_out_ms = commit_ts_ms(plan->mixed_ts) - commit_ts_ms(plan->cut_ts);
+    if (plan->is_possible &&
+        (r->has_mix_times || (r->backup_ms && left_out_ms <= UNASKED_CUT_MS_MAX)))
+        return EXIT_DONE;
+    if (plan->is_possible)
+        snprintf(earlier, sizeof earlier,
+                 "\n  --mix-times=no  recovers the state of %s, and loses all later writes.",
+                 time_of(plan->cut_ts, cut));
+    return cli_fail(
+        "cannot prove that the survivors' data is of one time, because the group of slot %u was "
+        "either idle or cut off from them; nothing was changed. Add the directories of other "
+        "survivors, or choose:%s\n"
+        "  --mix-times     keeps data up to %s, with whole transactions. If the survivors\n"
+        "                  were up and connected until the failure, little or nothing is missing.\n"
+        "  --salvage       keeps the newest data of each slot, even of incomplete transactions.",
+        plan->limit_slot, earlier, time_of(plan->mixed_ts, newest));
 }
 
 static int print_plan(const struct recover *r)
@@ -166,7 +271,11 @@ static int print_plan(const struct recover *r)
                r->node.backup_target, date_format(r->backup_ms, DATE_EXACT, text));
     else
         printf("backup:   %s\n", r->backup.catalog ? "has no restore point" : "none");
+    if (r->is_set_back)
+        puts("The backup has writes that these disks have lost, so they were set back or are "
+             "copies.");
     fflush(stdout);
+    if (check_one_time(r) != EXIT_DONE) return EXIT_FAILED;
     if (!plan->is_possible)
         return cli_fail("cannot prove any state consistent, because %s; nothing was changed. Add "
                         "the directories of other survivors, or use --salvage to keep the newest "
@@ -230,7 +339,7 @@ static int check_input(const struct recover *r)
             if (s->survivors[i]->replica[k].record.follow_epoch & FOLLOW_STANDBY)
                 return cli_fail("this cluster is a standby, so create it again from its primary's "
                                 "backup; if that is lost too, --salvage makes it a primary");
-    return recover_survey_check(s, r->salvage);
+    return r->accept_damage || r->salvage ? EXIT_DONE : recover_survey_check_copies(s);
 }
 
 static bool is_same_file(const char *a, const char *b)
@@ -247,11 +356,14 @@ static int make_plan(struct recover *r, int dir_count, char **dirs)
         if (!is_same_file(dirs[i], r->node.data_dir))
             status = recover_survey_add(&r->survey, dirs[i], NULL);
     if (status == EXIT_DONE) status = check_input(r);
-    if (status == EXIT_DONE) status = open_backup(r);
+    if (status == EXIT_DONE) status = check_need(r);
     if (status != EXIT_DONE) return status;
-    struct recovery_input input = {r->survey.survivors, r->survey.count,
-                                   r->backup_ms ? r->backup.catalog : NULL, r->backup_ms,
-                                   r->salvage};
+    struct recovery_input input = {r->survey.survivors,
+                                   r->has_two_histories ? 0 : r->survey.count,
+                                   r->backup_ms ? r->backup.catalog : NULL,
+                                   r->backup_ms,
+                                   r->salvage,
+                                   r->mix_times};
     if (!recovery_plan(&input, &r->plan, r->error, sizeof r->error))
         return cli_fail("%s", r->error);
     status = print_plan(r);
@@ -415,6 +527,9 @@ static int recover(struct recover *r, int dir_count, char **dirs)
     int failed = r->dry_run ? 0 : recover_dir_discard(dir);
     int status = failed ? fail_to_move(r, failed) : make_plan(r, dir_count, dirs);
     if (status != EXIT_DONE || r->dry_run) return status;
+    if (r->yes && r->has_two_histories && !r->backup_until)
+        return cli_fail("--yes does not choose between the backup's history and that of the disks; "
+                        "nothing was changed. For the backup's, add --backup-until latest");
     if (!r->yes && !confirm())
         return cli_fail("the recovery was not confirmed; nothing was changed");
     return replace_directory(r);
@@ -509,6 +624,12 @@ static int cmd_recover(int argc, char **argv)
         {"salvage", OPTION_FLAG, &r.salvage,
          .help = "Keep the newest data of each slot, even if transactions are then incomplete or "
                  "slots are empty, and even if no majority seems lost."},
+        {"mix-times", OPTION_FLAG, &r.mix_times, .given = &r.has_mix_times,
+         .help = "Use each group's log to its end, even if the survivors may have missed writes "
+                 "that preceded those of other groups. --mix-times=no gives up the later writes "
+                 "instead. Default: no, if a backup limits that loss to 10 s; otherwise refuse."},
+        {"accept-damage", OPTION_FLAG, &r.accept_damage,
+         .help = "Use what is left of a DIR that is incomplete or damaged."},
         {"without-backup", OPTION_FLAG, &r.without_backup, .help = "Use only the directories."},
         {"backup-id", OPTION_TEXT, &r.backup_id, .value = "ID",
          .help = "The backup to use. Default: the one that the survivors have recorded."},
@@ -523,10 +644,12 @@ static int cmd_recover(int argc, char **argv)
                  "that cannot be stopped. --hold=no cancels that."},
         {0}};
     static const struct option_rule rules[] = {
-        {"--dry-run --salvage --without-backup --backup-id --backup-until",
+        {"--dry-run --salvage --mix-times --accept-damage --without-backup --backup-id "
+         "--backup-until",
          .excludes = "--set-aside --hold"},
         {"--backup-id --backup-until", .excludes = "--without-backup"},
         {"--set-aside", .excludes = "--hold"},
+        {"--mix-times", .excludes = "--salvage"},
         {0}};
     int dir_count;
     int status =

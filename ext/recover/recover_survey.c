@@ -24,6 +24,7 @@ struct directory {
     struct host *own_host;
     struct identity identity;
     char path[PATH_MAX];
+    bool is_copy;      /* It is not this host's. */
     char damage[1024]; /* why its node cannot start, or empty */
 };
 
@@ -98,11 +99,14 @@ static int read_directory(struct recover_survey *s, struct directory *d)
     char *remedy = strstr(error, "; "); /* It is meant for a node that starts. */
     if (store.verdict == DIRECTORY_DAMAGED && remedy) *remedy = 0;
     if (store.verdict == DIRECTORY_DAMAGED) strcpy(d->damage, error);
+    v->may_have_forgotten = d->identity.rolled_back || d->damage[0];
     v->engine = store.engine;
     if (!v->engine || !survivor_open(v, error, sizeof error))
-        return cli_fail("cannot read '%s': %s\nTo recover without that directory, leave it out; if "
-                        "it is this host's, first run `synod recover --set-aside`.",
-                        d->path, error);
+        return cli_fail(
+            "cannot read '%s': %s\nIf it is a copy, copy the directory again. To recover "
+            "without it, leave it out; if it is this host's, first run `synod recover "
+            "--set-aside`.",
+            d->path, error);
     take_map(s, d);
     return EXIT_DONE;
 }
@@ -137,19 +141,39 @@ static int add_lane(struct recover_survey *s, const char *dir, unsigned lane, st
 int recover_survey_add(struct recover_survey *s, const char *dir, struct host *host)
 {
     int status = EXIT_DONE;
+    size_t first = s->count;
     if (!host && !lanes_has_directory(dir, 0))
         return cli_fail("cannot use '%s' as a node's data directory: its identity file: %s; check "
                         "the path, and give the directory the same owner as this host's",
                         dir, strerror(errno));
     for (unsigned lane = 0; status == EXIT_DONE && lane < RING_LANES_MAX; lane++)
         if (lanes_has_directory(dir, lane)) status = add_lane(s, dir, lane, lane ? NULL : host);
+    for (size_t i = first; i < s->count; i++)
+        ((struct directory *)s->survivors[i])->is_copy = !host;
+    if (status == EXIT_DONE && !host && s->count == first)
+        return cli_fail(
+            "'%s' has never been a member of a cluster; check the path, or leave it out", dir);
     return status;
+}
+
+int recover_survey_check_copies(const struct recover_survey *s)
+{
+    for (size_t i = 0; i < s->count && s->count > 1; i++) {
+        const struct directory *d = directory_at(s, i);
+        if (!d->is_copy || (!d->damage[0] && !d->survivor.log_is_damaged)) continue;
+        return cli_fail("'%s' is incomplete or damaged: %s\nNothing was changed, because its host "
+                        "may have the rest. Stop the node there, and copy the directory again. If "
+                        "the original is damaged too, add --accept-damage.",
+                        d->path, d->damage[0] ? d->damage : "a part of its log is missing");
+    }
+    return EXIT_DONE;
 }
 
 void recover_survey_deinit(struct recover_survey *s)
 {
     for (size_t i = 0; i < s->count; i++) directory_free((struct directory *)s->survivors[i]);
     mem_free(s->survivors);
+    mem_free(s->probes);
     buf_deinit(&s->map);
     *s = (struct recover_survey){0};
 }
@@ -169,12 +193,13 @@ struct probes {
     size_t count;
     struct probe {
         struct probes *all;
-        struct ring_node node;
-        struct io_conn *conn; /* NULL once the probe has ended */
+        struct ring_node node; /* has only the address if it is a seed that the map lacks */
+        struct io_conn *conn;  /* NULL once the probe has ended */
         struct peer_auth auth;
         bool is_member, refuses;
+        bool is_rival;  /* It belongs to another cluster, or has restored data for one. */
         bool is_silent; /* It accepts the connection, as a proxy does for a lost node. */
-    } probe[NODE_POSITIONS];
+    } probe[NODE_POSITIONS + SERVER_INITIAL_NODES_MAX];
 };
 
 static size_t probe_data(void *ctx, struct io_conn *c, struct bytes in)
@@ -192,7 +217,8 @@ static size_t probe_data(void *ctx, struct io_conn *c, struct bytes in)
         if (p->auth.state != PEER_AUTH_FAILED) return size;
     }
     p->refuses = !good || type != WIRE_SEED || !wire_get_seed(payload, &answer);
-    p->is_member = !p->refuses && answer.cluster == p->all->cluster;
+    p->is_member = !p->refuses && answer.cluster && answer.cluster == p->all->cluster;
+    p->is_rival = !p->refuses && !p->is_member && (answer.cluster || answer.restored);
     io_conn_close(c, false);
     p->conn = NULL;
     return in.size;
@@ -236,6 +262,13 @@ static void probe_start(struct probe *p, struct bytes secret, bool uses_psk)
     if (p->auth.state == PEER_AUTH_DONE) wire_put_probe(io_conn_out(p->conn), false, 0);
 }
 
+static bool is_probed(const struct probes *all, const char *address)
+{
+    for (size_t i = 0; i < all->count; i++)
+        if (strcmp(all->probe[i].node.peer, address) == 0) return true;
+    return false;
+}
+
 static int probes_run(const struct recover_survey *s, struct probes *all)
 {
     char error[512];
@@ -252,6 +285,15 @@ static int probes_run(const struct recover_survey *s, struct probes *all)
         all->probe[all->count] = (struct probe){all, row.node};
         probe_start(&all->probe[all->count++], buf_bytes(&secret), uses_psk);
     }
+    for (unsigned i = 0; status == EXIT_DONE && i < s->options->seed_count; i++) {
+        struct probe *p = &all->probe[all->count];
+        *p = (struct probe){all};
+        if (!memccpy(p->node.peer, s->options->seeds[i], 0, sizeof p->node.peer) ||
+            is_probed(all, p->node.peer))
+            continue;
+        all->count++;
+        probe_start(p, buf_bytes(&secret), uses_psk);
+    }
     all->deadline = io_now(host_io(all->host)) + PROBE_TIMEOUT_NS;
     host_io(all->host)->client = (struct io_client){probes_end_iteration, all};
     if (status == EXIT_DONE) host_run(all->host);
@@ -263,9 +305,25 @@ static int probes_run(const struct recover_survey *s, struct probes *all)
 
 /* ---- the verdict ---- */
 
+int recover_survey_probe(struct recover_survey *s)
+{
+    struct probes *all = s->probes = mem_zalloc(sizeof *all);
+    all->cluster = s->cluster;
+    int status = probes_run(s, all);
+    for (const struct probe *p = all->probe; p < all->probe + all->count; p++)
+        if (p->is_rival)
+            return cli_fail("a node of another cluster runs at %s, as after an earlier `synod "
+                            "recover`, so a second recovery would make two clusters; nothing was "
+                            "changed. To join that cluster, run `synod recover --set-aside`, and "
+                            "start this node. To recover anew instead, first stop all its nodes",
+                            p->node.peer);
+    return status;
+}
+
+/* `all` is NULL if only the directories count. */
 static bool can_vote(const struct recover_survey *s, const struct probes *all, uint16_t node)
 {
-    for (size_t i = 0; i < all->count; i++)
+    for (size_t i = 0; all && i < all->count; i++)
         if (all->probe[i].node.id == node && all->probe[i].is_member) return true;
     const struct directory *d = directory_of(s, node);
     return d && !d->identity.rolled_back && !d->damage[0] && !d->survivor.log_is_damaged &&
@@ -287,33 +345,31 @@ static bool has_all_majorities(const struct recover_survey *s, const struct prob
     return s->map.size;
 }
 
-int recover_survey_check(const struct recover_survey *s, bool accepts_majority)
+enum recover_majority recover_survey_majority(const struct recover_survey *s)
 {
-    struct probes *all = mem_zalloc(sizeof *all);
-    all->cluster = s->cluster;
-    int status = probes_run(s, all);
-    if (status == EXIT_DONE && !accepts_majority && has_all_majorities(s, all))
-        status = cli_fail("no majority is lost, so nothing was changed: the intact directories and "
-                          "the running nodes suffice for every group; start the stopped nodes, and "
-                          "run `synod doctor`");
-    for (struct probe *p = all->probe; status == EXIT_DONE && p < all->probe + all->count; p++)
+    if (has_all_majorities(s, nullptr)) return MAJORITY_ON_DISKS;
+    return has_all_majorities(s, s->probes) ? MAJORITY_WITH_RUNNING_NODES : MAJORITY_LOST;
+}
+
+int recover_survey_check_stopped(const struct recover_survey *s)
+{
+    for (const struct probe *p = s->probes->probe; p < s->probes->probe + s->probes->count; p++) {
+        char name[16] = "a member";
+        if (p->node.id) snprintf(name, sizeof name, "node %u", p->node.id);
         if (p->is_member)
-            status =
-                cli_fail("node %u still runs at %s, and may have newer data; stop it, and give "
-                         "a copy of its data directory to this command",
-                         p->node.id, p->node.peer);
-        else if (p->refuses)
-            status =
-                cli_fail("node %u may still run, because %s rejects this "
-                         "command's secret; stop that process, or give this command the node's "
-                         "--config or --secret-file",
-                         p->node.id, p->node.peer);
-        else if (p->is_silent)
-            fprintf(stderr,
-                    "warning: %s accepts connections; make sure that node %u does not run\n",
-                    p->node.peer, p->node.id);
-    mem_free(all);
-    return status;
+            return cli_fail(
+                "%s still runs at %s, and may have newer data; stop it, and give a copy "
+                "of its data directory to this command",
+                name, p->node.peer);
+        if (p->refuses)
+            return cli_fail("%s may still run, because %s rejects this command's secret; stop that "
+                            "process, or give this command the node's --config or --secret-file",
+                            name, p->node.peer);
+        if (p->is_silent)
+            fprintf(stderr, "warning: %s accepts connections; make sure that no node runs there\n",
+                    p->node.peer);
+    }
+    return EXIT_DONE;
 }
 
 void recover_survey_print(const struct recover_survey *s)

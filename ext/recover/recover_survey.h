@@ -15,6 +15,7 @@ struct recover_survey {
     uint64_t cluster; /* 0 without survivors */
     struct buf map;   /* as from map_file_read; empty if no survivor has a map */
     struct ring_settings settings;
+    struct probes *probes;
 };
 
 /* Locks and reads a host's data directory with its lanes. `host` is the one that has locked the
@@ -22,9 +23,17 @@ struct recover_survey {
 int recover_survey_add(struct recover_survey *s, const char *dir, struct host *host);
 void recover_survey_deinit(struct recover_survey *s);
 
-/* Fails if a member of the cluster still answers at its peer address. Unless `accepts_majority` is
- * set, also fails if the intact survivors could continue without a recovery. */
-int recover_survey_check(const struct recover_survey *s, bool accepts_majority);
+/* Fails if a directory from recover_survey_add without a `host` is damaged although there are other
+ * survivors, because it may be a copy that was interrupted. */
+int recover_survey_check_copies(const struct recover_survey *s);
+
+/* Probes the peer addresses of the members and the seeds. Fails if a new cluster runs at one. */
+int recover_survey_probe(struct recover_survey *s);
+/* The next two functions use the answers. This one tells whether every group has a majority. */
+enum recover_majority : uint8_t { MAJORITY_LOST, MAJORITY_WITH_RUNNING_NODES, MAJORITY_ON_DISKS };
+enum recover_majority recover_survey_majority(const struct recover_survey *s);
+/* Fails if a member of the cluster still runs. */
+int recover_survey_check_stopped(const struct recover_survey *s);
 /* Prints the survivors with their damage, and the nodes that are taken for lost. */
 void recover_survey_print(const struct recover_survey *s);
 

@@ -18,6 +18,7 @@ struct planner {
     const struct survivor_replica **replica, **log; /* all, and those that some slot has chosen */
     size_t replica_count, log_count;
     struct map newest; /* the replica with the newest log, by group id */
+    struct map voters; /* the replicas that have all entries that they accepted, by voter_key */
     struct choice choice[ARCHIVE_SLOTS];
 };
 
@@ -98,6 +99,30 @@ static void choose_log(struct planner *p, uint16_t slot)
     if (!at) p->log[p->log_count++] = best->log;
 }
 
+static bool lacks_archived_entry(const struct recovery_input *in, uint16_t slot)
+{
+    struct catalog_span archived = catalog_span_at(in->catalog, slot);
+    bool has_slot = false;
+    for (size_t i = 0; archived.position && i < in->survivor_count; i++) {
+        for (uint32_t k = 0; k < in->survivors[i]->count; k++) {
+            struct choice c = {&in->survivors[i]->replica[k]};
+            if (!survivor_span_of(c.log, slot, &c.span)) continue;
+            if (c.span.is_behind || c.span.from_ts > archived.shipped_ts ||
+                log_continues(&c, archived.shipped_ts))
+                return false;
+            has_slot = true;
+        }
+    }
+    return has_slot;
+}
+
+bool recovery_backup_is_ahead(const struct recovery_input *in)
+{
+    for (uint16_t slot = 0; slot < ARCHIVE_SLOTS; slot = catalog_span_at(in->catalog, slot).slot_hi)
+        if (lacks_archived_entry(in, slot)) return true;
+    return false;
+}
+
 /* ---- the cut ---- */
 
 /* Moves the cut back to the last millisecond that ends at or before `ts`. */
@@ -137,6 +162,44 @@ static bool limit_by_txns(struct planner *p, char *error, size_t error_size)
     return true;
 }
 
+static uint64_t voter_key(uint32_t group, uint16_t replica)
+{
+    return (uint64_t)group << 16 | replica;
+}
+
+/* Returns true if every quorum of the group includes a survivor, so that its newest log has all
+ * chosen entries. A change of the members is such an entry, so the log shows each one. */
+static bool is_complete(const struct planner *p, const struct survivor_replica *log)
+{
+    const struct paxos_config *c = (const struct paxos_config *)(const void *)log->configs.data;
+    for (size_t i = 0; i < log->configs.size / sizeof *c; i++) {
+        uint32_t lost = 0;
+        for (const struct paxos_member *m = c[i].member; m < c[i].member + c[i].count; m++)
+            lost += m->role != PAXOS_LEARNER &&
+                    !map_get(&p->voters, voter_key(log->record.group, m->replica));
+        if (!c[i].count || lost >= paxos_quorum_accept(&c[i])) return false;
+    }
+    return true;
+}
+
+/* A disk does not show whether a group was idle or its replica was cut off. The log that ends last
+ * needs no cut, because no other one can have a write that followed those which it lacks. */
+static void limit_by_silence(struct planner *p)
+{
+    int64_t last_ms = -1;
+    size_t ending_last = 0;
+    for (size_t i = 0; i < p->log_count; i++) {
+        int64_t end_ms = commit_ts_ms(p->log[i]->end_ts);
+        if (end_ms > last_ms) last_ms = end_ms, ending_last = 0;
+        ending_last += end_ms == last_ms;
+    }
+    for (size_t i = 0; i < p->log_count; i++) {
+        const struct survivor_replica *log = p->log[i];
+        if ((commit_ts_ms(log->end_ts) < last_ms || ending_last > 1) && !is_complete(p, log))
+            limit(p, log->end_ts, RECOVERY_UNPROVEN, log->record.slot_lo);
+    }
+}
+
 static bool find_cut(struct planner *p, char *error, size_t error_size)
 {
     if (p->in->salvages || is_one_log(p)) return true;
@@ -147,7 +210,11 @@ static bool find_cut(struct planner *p, char *error, size_t error_size)
         else if (c->span.is_behind)
             limit(p, c->span.to_ts, RECOVERY_BEHIND, slot);
     }
-    return p->plan->cut_ts <= p->backup_ts || limit_by_txns(p, error, error_size);
+    if (p->plan->cut_ts <= p->backup_ts) return true;
+    if (!limit_by_txns(p, error, error_size)) return false;
+    p->plan->mixed_ts = u64_min(p->plan->cut_ts, p->plan->newest_ts);
+    if (!p->in->mixes_times) limit_by_silence(p);
+    return true;
 }
 
 /* ---- the parts ---- */
@@ -192,6 +259,8 @@ static void list_replicas(struct planner *p)
             const struct survivor_replica *rival = map_get(&p->newest, r->record.group);
             if (!rival || ends_later(r, rival)) map_put(&p->newest, r->record.group, r);
             if (r->end_ts > p->plan->newest_ts) p->plan->newest_ts = r->end_ts;
+            if (!r->is_behind && !s->may_have_forgotten)
+                map_put(&p->voters, voter_key(r->record.group, r->record.replica), r);
             p->replica[p->replica_count++] = r;
         }
     }
@@ -216,6 +285,7 @@ bool recovery_plan(const struct recovery_input *input, struct recovery_plan *pla
         plan->is_possible = divide(p);
     }
     map_deinit(&p->newest);
+    map_deinit(&p->voters);
     mem_free(p->replica);
     mem_free(p->log);
     mem_free(p);

@@ -3,11 +3,12 @@
  *
  * Each slot gets a base, from a replica or from the backup's restore point, and then one replica's
  * log. All logs are cut at the end of one millisecond. That *cut* is as late as possible, but
- * before the end of any log that is known to be incomplete, and before any transaction of which a
- * part is missing.
+ * before the end of any log that may be incomplete, and before any transaction of which a part is
+ * missing.
  *
  * INV-RECOVERY-1: the state has every write of the restore point.
  * INV-RECOVERY-2: unless it is salvaged, the state has each transaction entirely or not at all.
+ * INV-RECOVERY-3: unless it is salvaged or mixes times, the state is that of one time.
  *
  * Threading: the functions block on the survivors, the store and the engine. */
 #ifndef SYNOD_EXT_RECOVER_RECOVERY_H
@@ -24,6 +25,7 @@ struct recovery_input {
     const struct catalog *catalog; /* NULL if there is no backup */
     int64_t backup_ms;             /* a restore point of the catalog */
     bool salvages;                 /* Take the newest data of each slot, without a cut. */
+    bool mixes_times; /* Take a log for complete unless there is a sign that it is not. */
 };
 
 /* The reason for the cut. */
@@ -33,6 +35,7 @@ enum recovery_limit {
     RECOVERY_BEHIND,     /* The slot's log is incomplete. */
     RECOVERY_HALF_TXN,   /* A part of a transaction is missing. */
     RECOVERY_SHORT_LOG,  /* The slot's log begins too late to check the transactions. */
+    RECOVERY_UNPROVEN,   /* The slot's group was idle, or the survivors have missed its writes. */
 };
 
 /* Adjacent slots with the same sources. Without any, they are empty. */
@@ -52,9 +55,14 @@ struct recovery_plan {
     enum recovery_limit limit;
     uint16_t limit_slot;
     uint64_t newest_ts; /* of any surviving entry */
+    uint64_t mixed_ts;  /* of the newest entry that mixes_times may keep */
     struct recovery_part *part;
     size_t part_count;
 };
+
+/* Returns true if the backup has an entry that none of the survivors with its slot has. If they are
+ * a majority of every group, their disks were set back. */
+bool recovery_backup_is_ahead(const struct recovery_input *input);
 
 /* Returns false with a message if a disk fails. Call recovery_plan_deinit in any case. */
 bool recovery_plan(const struct recovery_input *input, struct recovery_plan *plan, char *error,

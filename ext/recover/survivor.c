@@ -27,12 +27,20 @@ static void note_holes(struct survivor *s, const struct shard_record *r)
     range_set_deinit(&holes);
 }
 
+static void note_config(struct survivor_replica *r, struct bytes encoded)
+{
+    struct paxos_config config = {0}; /* A malformed one has no members, and so proves nothing. */
+    (void)paxos_config_decode(encoded, &config);
+    buf_append(&r->configs, &config, sizeof config);
+}
+
 static void add_replica(void *ctx, const struct shard_record *record)
 {
     struct survivor *s = ctx;
     if (record->state != SHARD_LIVE) return;
     ARRAY_RESERVE(s->replica, s->capacity, s->count + 1);
     s->replica[s->count] = (struct survivor_replica){s, *record};
+    note_config(&s->replica[s->count], record->config);
     s->replica[s->count].record.holes = (struct bytes){0};
     s->replica[s->count++].record.config = (struct bytes){0};
     note_holes(s, record);
@@ -58,6 +66,8 @@ static void add_entry(void *ctx, const struct wal_location *location, uint64_t l
     struct entry_value value = {0};
     struct effect first = {0};
     if (!r || r->record.replica != w->replica) return;
+    if (w->entry.kind == PAXOS_CONFIG && w->entry.position > r->record.applied)
+        note_config(r, w->value);
     bool is_data = w->entry.kind == PAXOS_DATA && entry_value_decode(w->value, &value);
     struct reader effects = reader_of(value.effects);
     if (effects_next(&effects, &first) != 1 ||
@@ -224,7 +234,10 @@ bool survivor_open(struct survivor *s, char *error, size_t error_size)
 
 void survivor_close(struct survivor *s)
 {
-    for (uint32_t i = 0; i < s->count; i++) mem_free(s->replica[i].log);
+    for (uint32_t i = 0; i < s->count; i++) {
+        mem_free(s->replica[i].log);
+        buf_deinit(&s->replica[i].configs);
+    }
     mem_free(s->replica);
     scan_deinit(&s->scan);
     buf_deinit(&s->record);

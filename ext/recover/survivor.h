@@ -37,9 +37,11 @@ struct survivor_replica {
     size_t count, capacity, in_base;
     uint64_t from_ts, end_ts;
     struct paxos_id start, end; /* the entries at those timestamps, if they are known */
-    bool is_whole;              /* the log begins with the group */
-    bool has_changes;           /* a split or merge follows the base */
-    bool is_behind;             /* the directory shows that the group had entries after end_ts */
+    /* struct paxos_config: the members of the base, and all later ones that the WAL has. */
+    struct buf configs;
+    bool is_whole;    /* the log begins with the group */
+    bool has_changes; /* a split or merge follows the base */
+    bool is_behind;   /* the directory shows that the group had entries after end_ts */
 };
 
 struct survivor {
@@ -49,6 +51,7 @@ struct survivor {
     struct keyring *keyring;
     struct engine *engine;
     bool is_witness;
+    bool may_have_forgotten; /* The directory was set back or is incomplete. */
 
     struct survivor_replica *replica; /* by ascending group id */
     uint32_t count, capacity;

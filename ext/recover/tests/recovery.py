@@ -120,7 +120,7 @@ def recovers_writes_that_the_backup_lacks(env, **layout):
     lose(c, *c.nodes[1:])
     refuses(c.nodes[0], "--without-backup")
     reconnect()
-    recover(c.nodes[0])
+    recover(c.nodes[0], "--mix-times")
     expect(count(serve(c.nodes[0]), "early") == 100 and count(c.nodes[0], "late") == 100)
     return c
 
@@ -150,7 +150,7 @@ def recovers_a_busy_bank(env, survivors, backup, **layout):
         ledger.wait_progress(100)
         lose(c, *c.nodes[survivors:])
     first, *others = c.nodes[:survivors]
-    recover(first, *[n.dir for n in others])
+    recover(first, *[n.dir for n in others], *["--mix-times=no"] * (not backup))
     ledger.check(serve(first), safe_ms, until_ms=now_ms())
     return c
 
@@ -196,7 +196,7 @@ def the_log_of_a_witness_continues_the_backup(env):
     write(first, "late")
     lose(c, first, second)
     reconnect()
-    expect("the backup, and the log in" in recover(first, witness.dir))
+    expect("the backup, and the log in" in recover(first, witness.dir, "--mix-times"))
     expect(count(serve(first), "early") == 100 and count(first, "late") == 100)
 
 
@@ -283,13 +283,17 @@ def the_old_majority_cannot_disturb_the_recovered_cluster(env):
 
 
 @scenario(limit=180, backends=EPOLL, real_timers=True)
-def the_second_of_two_recovered_hosts_waits_until_it_is_set_aside(env):
+def a_second_recovery_is_refused_or_waits_until_it_is_set_aside(env):
     c = seeded(env, False, groups=1)
     first, second, third = c.nodes
     write(first, "k")
     c.expect_equal_digests()
     lose(c, third)
-    recover(first), recover(second)
+    recover(first)
+    serve(first)
+    refuses(second, "--set-aside")
+    first.kill()
+    recover(second)
     serve(first)
     second.start()
     until(30, "the second host finds the first", lambda: "belongs to another new one" in second.log_text())
@@ -302,11 +306,56 @@ def the_second_of_two_recovered_hosts_waits_until_it_is_set_aside(env):
     expect(count(second, "k") == 100)
 
 
+@scenario(limit=180, backends=EPOLL, real_timers=True)
+def the_operator_decides_about_half_a_copy_and_about_groups_that_seem_idle(env):
+    c = seeded(env, False, groups=4, nodes=5)
+    first, second, *lost = c.nodes
+    write(first, "k")
+    c.expect_equal_digests()
+    lose(c, *lost)
+    for missing in "engine", "log-*", "CURRENT":
+        shutil.copytree(second.dir, copy := f"{env.dir}/without-{missing}", ignore=shutil.ignore_patterns(missing))
+        refuses(first, "copy the directory again", copy)
+    refuses(first, "--mix-times=no", copy, "--accept-damage")
+    expect("Lost: all writes after" in recover(first, second.dir, "--mix-times=no", "--dry-run"))
+    recover(first, second.dir, "--mix-times")
+    expect(count(serve(first), "k") == 100)
+
+
+@scenario(limit=180, backends=EPOLL, real_timers=True)
+def the_backup_is_offered_after_all_disks_were_set_back(env):
+    c = seeded(env, groups=2)
+    first, *others = c.nodes
+    wait_point(c)
+    c.kill_all()
+    for n in c.nodes:
+        shutil.copytree(n.dir, f"{n.dir}-snapshot")
+    c.wait_ready([n.start() for n in c.nodes], seconds=60)
+    write(first, "lost")
+    wait_point(c)
+    lose(c, *c.nodes)
+    for n in c.nodes:
+        os.rename(f"{n.dir}-snapshot", n.dir)
+    dirs = [n.dir for n in others]
+    expect("were set back" in (plan := recover(first, *dirs, "--dry-run")) and "FORK" not in plan, plan)
+    c.wait_ready([n.start() for n in c.nodes], seconds=60)
+    write(first, "other")
+    until(60, "the status names the command", lambda: "synod recover" in backup_info(first)["backup_last_error"])
+    until(60, "the dispute is open", lambda: list(pathlib.Path(env.dir).glob("backup/*/dispute/*")))
+    first.kill()
+    refuses(first, "still runs")
+    c.kill_all()
+    expect("SYNOD BACKUP FORK" in recover(first, *dirs, "--dry-run"))
+    refuses(first, "--backup-until latest")
+    recover(first, "--backup-until", "latest")
+    expect(count(serve(first), "lost") == 100 and count(first, "other") == 0)
+
+
 @scenario(limit=600, backends=EPOLL, tag="slow", real_timers=True)
 def the_command_can_be_repeated_after_a_crash_at_each_change_of_a_name(env):
     if not shutil.which("strace") or run(["strace", "true"]).returncode:
         raise Skip("strace does not work here")
-    c = seeded(env, False, groups=2)
+    c = seeded(env, False, groups=1)
     n, *lost = c.nodes
     write(n, "k")
     c.expect_equal_digests()

@@ -37,6 +37,8 @@ struct bank {
     } transfer[TRANSFERS_MAX];
     uint32_t count;
     bool has_deleted; /* a key that the backup has */
+    bool wants_one_time;
+    uint32_t steps; /* the keys s0, s1, ..., of which each was acknowledged before the next */
     struct survivor *survivor[CLUSTER_MAX];
     uint32_t survivor_count;
 };
@@ -44,7 +46,8 @@ struct bank {
 struct audited {
     bool is_possible;
     enum recovery_limit limit;
-    uint32_t lost; /* acknowledged transfers */
+    uint32_t lost;                      /* acknowledged transfers */
+    uint32_t steps_kept, steps_skipped; /* the latter are missing before a step that is kept */
 };
 
 static uint32_t below(struct bank *b, uint32_t bound)
@@ -206,7 +209,19 @@ static uint32_t audit(const struct bank *b, struct cluster *c)
     return lost;
 }
 
-static uint32_t replay_and_audit(const struct bank *b, const struct recovery_plan *plan)
+static void audit_steps(const struct bank *b, struct cluster *c, struct audited *out)
+{
+    SCOPED_BUF reply = {0};
+    struct client *client = client_open(c, 0);
+    for (uint32_t i = 0; i < b->steps; i++) {
+        client_sendf(client, "EXISTS s%u", i);
+        if (bytes_equal(client_reply(client, &reply), BYTES(":1\r\n")))
+            out->steps_skipped = i - out->steps_kept++;
+    }
+}
+
+static void replay_and_audit(const struct bank *b, const struct recovery_plan *plan,
+                             struct audited *out)
 {
     struct cluster c;
     struct replay_result result;
@@ -221,9 +236,9 @@ static uint32_t replay_and_audit(const struct bank *b, const struct recovery_pla
     if (!restored_prepare(e, &point, &summary, result.error, sizeof result.error))
         fail_msg("%s", result.error);
     engine_close(e);
-    uint32_t lost = audit(b, &c);
+    out->lost = audit(b, &c);
+    audit_steps(b, &c, out);
     cluster_deinit(&c);
-    return lost;
 }
 
 /* Checks the invariants of recovery.h, and frees the bank. */
@@ -235,11 +250,12 @@ static struct audited recover(struct bank *b)
     struct recovery_plan plan;
     if (b->backup_id) assert_int_equal(catalog_load(&archive, &catalog, &error), ARCHIVE_OK);
     struct recovery_input input = {b->survivor, b->survivor_count, catalog,
-                                   catalog ? catalog_status(catalog).restorable_ms : 0};
+                                   catalog ? catalog_status(catalog).restorable_ms : 0,
+                                   .mixes_times = !b->wants_one_time};
     if (!recovery_plan(&input, &plan, error.text, sizeof error.text)) fail_msg("%s", error.text);
     struct audited outcome = {plan.is_possible, plan.limit};
     assert_true(plan.is_possible || !catalog);
-    if (plan.is_possible) outcome.lost = replay_and_audit(b, &plan);
+    if (plan.is_possible) replay_and_audit(b, &plan, &outcome);
     recovery_plan_deinit(&plan);
     catalog_free(catalog);
     bank_close(b);
@@ -274,6 +290,65 @@ TEST(groups_that_were_idle_since_their_splits_are_recovered_without_a_backup)
     assert_int_equal(b->survivor[0]->count, 4);
     struct audited o = recover(b);
     assert_true(o.is_possible && o.lost == 0);
+}
+
+static void write_steps(struct bank *b, uint32_t through, uint32_t count)
+{
+    struct client *client = client_open(&b->c, through);
+    for (uint32_t end = b->steps + count; b->steps < end; cluster_run(&b->c, 2)) {
+        client_sendf(client, "SET s%u 1", b->steps++);
+        client_expect(client, "+OK\r\n");
+    }
+}
+
+/* The first node misses the entries of the second one's group, but no transaction shows that. */
+static struct audited recover_steps(uint32_t survivors, bool wants_one_time)
+{
+    struct bank *b = bank_open(1, 3, 3, false, 1u << 20);
+    b->wants_one_time = wants_one_time;
+    write_steps(b, 2, 20);
+    cluster_run(&b->c, 50);
+    world_block(b->c.w, 1, 0, true);
+    write_steps(b, 2, 20);
+    cluster_run(&b->c, 50);
+    destroy(b, survivors);
+    return recover(b);
+}
+
+TEST(no_write_is_kept_after_one_that_the_survivor_may_have_missed)
+{
+    struct audited mixed = recover_steps(1, false), cut = recover_steps(1, true);
+    assert_true(mixed.steps_skipped > 0);
+    assert_true(cut.is_possible && cut.limit == RECOVERY_UNPROVEN);
+    assert_true(cut.steps_skipped == 0 && cut.steps_kept >= 5);
+}
+
+TEST(survivors_that_meet_every_quorum_need_no_cut)
+{
+    struct audited o = recover_steps(2, true);
+    assert_true(o.is_possible && o.limit == RECOVERY_UNLIMITED && o.steps_kept == 40);
+}
+
+TEST(a_backup_is_ahead_of_a_majority_only_if_their_disks_were_set_back)
+{
+    for (int is_set_back = 0; is_set_back < 2; is_set_back++) {
+        struct bank *b = bank_open(1, 3, 2, true, 1u << 20);
+        for (uint32_t i = 0; i < 3; i++) cluster_copy_disk(&b->c, i);
+        client_sendf(client_open(&b->c, 0), "SYNOD GROUP SPLIT 1");
+        write_steps(b, 0, 10);
+        cluster_run(&b->c, 3000);
+        for (uint32_t i = 0; i < 3 && is_set_back; i++)
+            cluster_kill(&b->c, i), cluster_restore_disk(&b->c, i);
+        destroy(b, 2);
+        struct archive archive = {.store = b->store[CLUSTER_MAX], .cluster = b->backup_id};
+        struct catalog *catalog;
+        assert_int_equal(catalog_load(&archive, &catalog, &(struct object_error){0}), ARCHIVE_OK);
+        struct recovery_input input = {b->survivor, b->survivor_count, catalog};
+        assert_int_equal(recovery_backup_is_ahead(&input), is_set_back);
+        catalog_free(catalog);
+        b->wants_one_time = true;
+        assert_int_equal(recover(b).steps_kept, 10);
+    }
 }
 
 /* From then on, the survivor misses the entries of one of the other nodes' groups. */
@@ -406,6 +481,7 @@ TEST(a_recovery_after_random_faults_is_consistent_and_has_all_of_the_backup, VER
             uint8_t lo = (uint8_t)below(b, 64);
             (void)engine_mem_corrupt(b->c.member[0].disk, bytes_of(&lo, 1), BYTES("\x40"));
         }
+        b->wants_one_time = seed % 7 < 2;
         destroy(b, nodes == 5 ? 2 + below(b, 3) : 1 + (below(b, 4) == 0));
         (void)recover(b);
     }

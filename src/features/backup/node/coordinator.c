@@ -173,7 +173,8 @@ static void describe_error(struct backup_coordinator *c, char text[BACKUP_ERROR_
             text,
             "another cluster has written to this backup, such as one that started from a copy "
             "of these disks, or these disks were set back; this cluster is not backed up; "
-            "stop it if it is the copy, or run SYNOD BACKUP FORK to start a new backup folder");
+            "stop it if it is the copy, return to the backup's newer state with synod recover, or "
+            "run SYNOD BACKUP FORK to start a new backup folder");
     if (check_has_failed(c))
         return backup_set_error(text,
                                 "the newest restore point is unusable, so a new full backup "
