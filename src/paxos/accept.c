@@ -42,6 +42,7 @@ void leader_stream(struct step_ctx *t, int i)
             ASSERT(entries[m.entry_count].ballot == px->ballot);
             bytes += entries[m.entry_count++].size;
         }
+        if (peer->next <= px->streamed) m.flags = PAXOS_F_MORE;
         paxos_send(t, px->opt.config.member[i].replica, 0, m);
     }
 }
@@ -156,6 +157,7 @@ void leader_begin(struct step_ctx *t)
     px->leader_since = px->quorum_at = px->checked_at = px->busy_at = t->now;
     px->campaign_at = UINT64_MAX;
     px->attempts = 0;
+    px->doubt_until = 0;
     px->stats.elected += 1;
     px->serving = px->transfer.lease_released = px->read.round_open = false;
     px->transfer.to = 0;
@@ -328,7 +330,8 @@ void leader_on_accepted(struct step_ctx *t, const struct paxos_message *m)
     uint64_t position = m->position;
     if (px->config_at && position > px->config_at && m->chosen >= px->config_at)
         position = px->config_at;
-    if (px->role != PAXOS_LEADER || m->ballot != px->ballot || position > px->streamed) {
+    if (px->role != PAXOS_LEADER || m->ballot != px->ballot || position > px->streamed ||
+        !history_matches(px, m->chosen, m->seq)) {
         px->stats.stale += 1;
         return;
     }
@@ -367,10 +370,14 @@ void follower_commit(struct step_ctx *t, uint64_t chosen)
     ASSERT(px->streamed <= px->last);
     if (px->known_chosen < chosen) px->known_chosen = chosen;
     if (px->leader_chosen < chosen) px->leader_chosen = chosen;
-    if (px->role == PAXOS_LEADER || px->installing) return;
+    if (px->role == PAXOS_LEADER || px->installing || px->forked) return;
     uint64_t limit = MUTANT(commit_own_value) ? px->last : px->streamed;
     if (px->chosen < chosen && px->chosen < limit) px->busy_at = t->now;
-    while (px->chosen < chosen && px->chosen < limit) log_window_choose(t);
+    while (px->chosen < chosen && px->chosen < limit) {
+        if (!history_continues_with(px, log_window_entry(px, px->chosen + 1)))
+            return history_halt(t);
+        log_window_choose(t);
+    }
 }
 
 static void truncate_suffix(struct step_ctx *t, uint64_t above)
@@ -398,6 +405,16 @@ static void accept_next(struct step_ctx *t, struct paxos_entry *e, uint64_t chos
     follower_commit(t, chosen);
 }
 
+/* An entry on top of another history comes from a deposed leader, unless that history is chosen. */
+static bool may_accept(struct step_ctx *t, const struct paxos_entry *e)
+{
+    struct paxos *px = t->px;
+    if (px->forked) return false;
+    if (history_continues_with(px, e)) return true;
+    if (px->leader_chosen >= px->chosen) history_halt(t);
+    return false;
+}
+
 /* Accepts the pending entries, which arrived out of order, as far as they are now contiguous. */
 void follower_accept_pending(struct step_ctx *t)
 {
@@ -405,7 +422,7 @@ void follower_accept_pending(struct step_ctx *t)
     while (px->streamed < px->floor + px->capacity) {
         struct paxos_cell *s = log_window_at(px, px->streamed + 1);
         if (s->pending.position == 0 || s->pending.ballot != px->followed_ballot ||
-            px->promised != px->followed_ballot)
+            px->promised != px->followed_ballot || !may_accept(t, &s->pending))
             return;
         struct paxos_entry e = s->pending;
         s->pending = (struct paxos_entry){0};
@@ -416,7 +433,7 @@ void follower_accept_pending(struct step_ctx *t)
 static void accept_entry(struct step_ctx *t, struct paxos_entry *e, uint64_t chosen)
 {
     struct paxos *px = t->px;
-    if (e->position <= px->streamed || e->position > log_window_limit(px) ||
+    if (e->position <= px->streamed || e->position > log_window_limit(px) || !may_accept(t, e) ||
         !log_window_reserve(t, e->position))
         return;
     if (MUTANT(gap_accept) && e->position <= px->last + 1) px->streamed = e->position - 1;
@@ -484,6 +501,8 @@ void follower_on_accept(struct step_ctx *t, const struct paxos_message *m)
     follower_accept_pending(t);
 
     uint64_t end = m->position + m->entry_count;
+    if (px->streamed >= end && (!(m->flags & PAXOS_F_MORE) || MUTANT(doubt_ends_early)))
+        px->doubt_until = 0;
     struct paxos_message reply = {.type = PAXOS_ACCEPTED,
                                   .ballot = m->ballot,
                                   .position = px->streamed,
@@ -497,6 +516,8 @@ void follower_on_accept(struct step_ctx *t, const struct paxos_message *m)
         reply.flags = PAXOS_F_GAP;
         reply.position = px->streamed + 1;
         reply.promised = px->promised;
+    } else if (px->chosen > m->chosen) {
+        reply.seq = history_digest(px);
     }
     paxos_send(t, m->from, paxos_reply_lsn(px), reply);
 }

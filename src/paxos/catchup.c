@@ -154,6 +154,7 @@ void catchup_on_learn(struct step_ctx *t, const struct paxos_message *m)
     for (uint32_t k = 0; k < m->entry_count && !px->installing; k++) {
         struct paxos_entry *e = &m->entries[k];
         if (e->position != px->chosen + 1) continue;
+        if (!history_continues_with(px, e)) return history_halt(t);
         bool has_room = log_window_reserve(t, e->position);
         ASSERT(has_room); /* all earlier entries are chosen, so they can leave the window */
         log_window_accept(t, e, e->position);

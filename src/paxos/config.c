@@ -165,7 +165,7 @@ bool paxos_is_sole_voter(const struct paxos *px)
 /* Returns true if this replica is a voter and is not installing a snapshot (P16, P19). */
 bool paxos_may_campaign(const struct paxos *px)
 {
-    return paxos_is_voter(px) && !px->installing;
+    return paxos_is_voter(px) && !px->installing && !px->forked;
 }
 
 /* Returns true if this replica may campaign and also has all entries up to the one that set its

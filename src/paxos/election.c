@@ -80,6 +80,11 @@ void election_follow(struct step_ctx *t, const struct paxos_message *m, paxos_ba
     if (px->leader != leader || paxos_member_of(px, leader) < 0) px->leader_since = t->now;
     px->campaign_at = UINT64_MAX;
     px->attempts = 0;
+    /* Only an ACCEPT shows where the leader's log ends, and an idle leader sends none (P22). */
+    if (px->doubt_until && px->leader != leader && m->type != PAXOS_ACCEPT)
+        paxos_send(t, leader, 0,
+                   (struct paxos_message){
+                       .type = PAXOS_FETCH, .position = px->chosen + 1, .chosen = px->chosen});
     role_set(t, PAXOS_FOLLOWER, leader);
 }
 
@@ -254,9 +259,24 @@ static paxos_ballot next_ballot(const struct paxos *px)
     return paxos_ballot_make(round + 1, px->opt.replica);
 }
 
+static uint8_t doubt_flag(const struct step_ctx *t)
+{
+    return t->now < t->px->doubt_until && !MUTANT(doubt_ignored) ? PAXOS_F_DOUBT : 0;
+}
+
+static void count_vote(struct paxos *px, int i, uint8_t flags)
+{
+    px->votes |= (uint8_t)(1u << i);
+    px->doubts &= (uint8_t) ~(1u << i);
+    if (flags & PAXOS_F_DOUBT) px->doubts |= (uint8_t)(1u << i);
+}
+
+/* An absent voter may have the last copy of an entry that a doubting one has forgotten (P22). */
 static bool has_prepare_quorum(const struct paxos *px)
 {
-    return paxos_count_votes(px, px->votes) >= paxos_quorum_prepare(&px->opt.config);
+    return paxos_count_votes(px, px->votes & ~px->doubts) >=
+               paxos_quorum_prepare(&px->opt.config) ||
+           paxos_count_votes(px, px->votes) == paxos_count_votes(px, UINT8_MAX);
 }
 
 /* A replica whose log is behind its own configuration cannot vote for itself. It still sends
@@ -317,7 +337,7 @@ void election_on_synced(struct step_ctx *t)
 {
     struct paxos *px = t->px;
     if (px->role != PAXOS_CANDIDATE || px->synced < px->promise_lsn) return;
-    px->votes |= (uint8_t)(1u << px->self);
+    count_vote(px, px->self, doubt_flag(t));
     if (has_prepare_quorum(px)) leader_begin(t);
 }
 
@@ -326,12 +346,12 @@ void election_on_prevote_ok(struct step_ctx *t, const struct paxos_message *m)
     struct paxos *px = t->px;
     if (px->role != PAXOS_PRECANDIDATE || m->ballot != px->prevote_ballot) return;
 
-    px->votes |= (uint8_t)(1u << paxos_member_of(px, m->from));
+    count_vote(px, paxos_member_of(px, m->from), m->flags);
     /* Re-evaluate this replica's own vote each time, because a lease may have expired, been
      * released or been renewed. */
     uint8_t mine = (uint8_t)(1u << px->self);
     if (may_vote_for_self(t))
-        px->votes = (uint8_t)(px->votes | mine);
+        count_vote(px, px->self, doubt_flag(t));
     else
         px->votes = (uint8_t)(px->votes & ~mine);
     if (has_prepare_quorum(px) && px->votes & mine) election_prepare(t);
@@ -361,7 +381,7 @@ void election_on_promise(struct step_ctx *t, const struct paxos_message *m)
     for (uint32_t k = 0; k < m->entry_count && !MUTANT(noop_over_accepted); k++)
         if (m->entries[k].position > px->chosen) log_window_set_pending(t, &m->entries[k]);
 
-    px->votes |= (uint8_t)(1u << i);
+    count_vote(px, i, m->flags);
     px->peer[i].mark = m->mark;
     px->peer[i].marked = true;
     px->peer[i].chosen = m->chosen;
@@ -468,12 +488,14 @@ void election_on_prevote(struct step_ctx *t, const struct paxos_message *m)
     else if (m->ballot <= px->promised)
         election_reject(t, m, 0);
     else
-        paxos_send(t, m->from, 0,
-                   (struct paxos_message){.type = PAXOS_PREVOTE_OK,
-                                          .ballot = m->ballot,
-                                          .promised = px->promised,
-                                          .chosen = px->chosen,
-                                          .released = released_ballot(px)});
+        paxos_send(
+            t, m->from, 0,
+            (struct paxos_message){.type = PAXOS_PREVOTE_OK,
+                                   .flags = doubt_flag(t),
+                                   .ballot = m->ballot,
+                                   .promised = px->doubt_until ? px->highest_seen : px->promised,
+                                   .chosen = px->chosen,
+                                   .released = released_ballot(px)});
 }
 
 static void promise_send(struct step_ctx *t, const struct paxos_message *m)
@@ -488,6 +510,7 @@ static void promise_send(struct step_ctx *t, const struct paxos_message *m)
     }
     paxos_send(t, m->from, paxos_reply_lsn(px),
                (struct paxos_message){.type = PAXOS_PROMISE,
+                                      .flags = doubt_flag(t),
                                       .ballot = m->ballot,
                                       .chosen = px->chosen,
                                       .mark = paxos_mark_for(px, m->from),

@@ -90,6 +90,7 @@ struct paxos {
     /* True if the group's membership has changed, and this replica has not yet adjusted its role
      * (leader, candidate or follower) to it. */
     bool config_switched;
+    bool forked; /* see PAXOS_FX_FORKED */
     /* When this replica, which has no vote, next reminds the voters that a membership change was
      * committed (rule P18); 0 for never. */
     uint64_t remind_at;
@@ -100,6 +101,8 @@ struct paxos {
     uint64_t floor, chosen, streamed, last;
     paxos_ballot followed_ballot;
     struct paxos_id last_valid;
+    struct paxos_id turn; /* as in struct paxos_message */
+    uint64_t doubt_until; /* see paxos_doubt_log; 0 once the log is known to be complete */
     uint64_t lsn, synced;
     /* During crash recovery, the highest log index known to be committed. Afterwards, the commit
      * index that was last written to the log as a hint for recovery. */
@@ -128,7 +131,8 @@ struct paxos {
     uint64_t candidate_until; /* when the campaign fails, before round trips are added */
     uint64_t vote_resend_at;  /* when to resend PREVOTE or PREPARE, or to give up */
     uint32_t attempts;
-    uint8_t votes; /* bit i is set if member i granted its vote */
+    uint8_t votes;  /* bit i is set if member i granted its vote */
+    uint8_t doubts; /* bit i is set if that vote has PAXOS_F_DOUBT */
 
     /* State that a replica uses only while it is the leader. */
     bool serving;
@@ -272,6 +276,20 @@ void catchup_on_fetch(struct step_ctx *t, const struct paxos_message *m);
 void catchup_on_learn(struct step_ctx *t, const struct paxos_message *m);
 void catchup_tick(struct step_ctx *t);
 uint64_t catchup_deadline(const struct paxos *px);
+
+/* ---- history.c: noticing a history that differs from the group's ---- */
+/* Stops this replica for good. The caller must do nothing more in this step. */
+void history_halt(struct step_ctx *t);
+void history_note_chosen(struct paxos *px, struct paxos_id id);
+/* Returns true if this replica has applied an entry that another member's `turn` rules out. */
+bool history_contradicts(const struct paxos *px, struct paxos_id turn);
+/* Returns false if `e` would be the next chosen entry, and its leader has proposed it on top of
+ * another history. */
+bool history_continues_with(const struct paxos *px, const struct paxos_entry *e);
+/* Returns a digest of the history up to the chosen position, or 0 if it is unknown. */
+uint64_t history_digest(const struct paxos *px);
+/* Returns false if a member's digest at `position` differs from that of this leader's log. */
+bool history_matches(const struct paxos *px, uint64_t position, uint64_t digest);
 
 /* ---- read.c: linearizable reads, by leader lease or by quorum confirmation ---- */
 uint64_t read_support_end(const struct paxos *px);

@@ -141,6 +141,7 @@ void log_window_choose(struct step_ctx *t)
                  e->base.origin == px->last_valid.origin;
     if (MUTANT(ignore_base)) valid = e->kind == PAXOS_DATA;
     if (valid) px->last_valid = (struct paxos_id){e->position, e->origin};
+    history_note_chosen(px, (struct paxos_id){e->position, e->origin});
     px->chosen += 1;
     if (px->streamed < px->chosen) px->streamed = px->chosen;
     if (px->known_chosen < px->chosen) px->known_chosen = px->chosen;

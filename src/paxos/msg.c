@@ -8,6 +8,8 @@
  *       u64 hash | u8 kind | v size
  *   the values of the entries, in order
  *
+ * A message with a turn has its position and its origin in place of seq and mark.
+ *
  * The decoder requires a known type and kind, size 0 for a no-op, and no trailing bytes. paxos_step
  * checks the meaning of the fields. config.c has the format of a configuration. */
 #include "paxos/msg.h"
@@ -35,8 +37,8 @@ void paxos_message_encode(const struct paxos_message *m, struct buf *out)
     buf_varint(out, m->released);
     buf_varint(out, m->position);
     buf_varint(out, m->chosen);
-    buf_varint(out, m->seq);
-    buf_varint(out, m->mark);
+    buf_varint(out, paxos_message_has_turn(m) ? m->turn.position : m->seq);
+    buf_varint(out, paxos_message_has_turn(m) ? m->turn.origin : m->mark);
     buf_varint(out, m->config);
     buf_varint(out, m->entry_count);
     for (uint32_t i = 0; i < m->entry_count; i++) entry_encode(&m->entries[i], out);
@@ -71,8 +73,8 @@ bool paxos_message_decode(struct bytes in, struct paxos_message *m, struct paxos
     read.released = reader_varint(&r);
     read.position = reader_varint(&r);
     read.chosen = reader_varint(&r);
-    read.seq = reader_varint(&r);
-    read.mark = reader_varint(&r);
+    *(paxos_message_has_turn(&read) ? &read.turn.position : &read.seq) = reader_varint(&r);
+    *(paxos_message_has_turn(&read) ? &read.turn.origin : &read.mark) = reader_varint(&r);
     read.config = reader_varint(&r);
     uint64_t count = reader_varint(&r);
     if (r.bad || read.type >= PAXOS_MESSAGE_TYPES || count > max) return false;

@@ -6,12 +6,15 @@
  * - catchup.c: repair of followers that missed entries.
  * - read.c: read confirmation rounds and the expiry of a group's lease.
  * - log_window.c: the in-memory log, and marking entries as chosen.
+ * - history.c: noticing a history that differs from the group's.
  * - lease.c: lease grants between nodes.
  * - distance.c: the round-trip times by which timeouts grow.
  * - config.c: quorums and membership changes. */
 #include "paxos/internal.h"
 
 #include <string.h>
+
+#define FORGOTTEN_ROUNDS_MAX 64 /* more elections than fit into a disk's write cache */
 
 /* ---- shared helpers ---- */
 
@@ -26,6 +29,9 @@ void paxos_send(struct step_ctx *t, uint16_t to, uint64_t after_lsn, struct paxo
     m.from = t->px->opt.replica;
     m.to = to;
     m.config = t->px->opt.config_id.position;
+    /* A former member may have a history that an unsafe recovery has given up. */
+    if (paxos_message_has_turn(&m) && paxos_member_of(t->px, to) >= 0) m.turn = t->px->turn;
+    if (t->px->forked) return;
     if (MUTANT(skip_sync_wait)) after_lsn = 0;
     paxos_emit(t, (struct paxos_effect){
                       .type = PAXOS_FX_SEND, .to = to, .after_lsn = after_lsn, .message = &m});
@@ -149,6 +155,7 @@ void paxos_restore_applied(struct paxos *px, uint64_t position, struct paxos_id 
     px->floor = px->chosen = px->streamed = px->last = px->chosen_hint = position;
     px->known_chosen = u64_max(px->known_chosen, u64_max(position, last_valid.position));
     px->last_valid = last_valid;
+    history_note_chosen(px, last_valid);
 }
 
 void paxos_restore_promise(struct paxos *px, paxos_ballot promised)
@@ -278,6 +285,15 @@ void paxos_start(struct paxos *px, uint64_t now, uint64_t random, uint64_t lsn_b
     paxos_check(px);
 }
 
+/* The replica may also have forgotten promises, so the next ballot leaves room for them. */
+void paxos_doubt_log(struct paxos *px, uint64_t until)
+{
+    ASSERT(px->started);
+    if (paxos_is_sole_voter(px)) return;
+    px->doubt_until = until;
+    px->highest_seen += paxos_ballot_make(FORGOTTEN_ROUNDS_MAX, 0);
+}
+
 void paxos_install_begin(struct paxos *px, const struct paxos_sink *sink)
 {
     struct step_ctx t = {px, sink, 0, 0};
@@ -304,6 +320,7 @@ static void skip_to(struct step_ctx *t, uint64_t position, struct paxos_id last_
     }
     px->floor = px->chosen = position;
     px->last_valid = last_valid;
+    history_note_chosen(px, last_valid);
     if (px->last < position) px->last = position;
     if (px->streamed < position) px->streamed = position;
     px->known_chosen = u64_max(px->known_chosen, u64_max(position, last_valid.position));
@@ -396,7 +413,9 @@ static void step_message(struct step_ctx *t, const struct paxos_message *m)
 {
     struct paxos *px = t->px;
 
-    if (paxos_member_of(px, m->from) < 0 && !non_member_admitted(t, m)) return;
+    bool is_member = paxos_member_of(px, m->from) >= 0;
+    if (is_member && history_contradicts(px, m->turn)) return history_halt(t);
+    if (!is_member && !non_member_admitted(t, m)) return;
     if (m->promised > px->highest_seen) px->highest_seen = m->promised;
     /* If the promised ballot, or a later ballot of the same replica, is released, then the promised
      * ballot is released. Reports about this replica's own ballots are ignored. */
@@ -429,10 +448,10 @@ static void step_message(struct step_ctx *t, const struct paxos_message *m)
 
 static void step_event_message(struct step_ctx *t, const struct paxos_message *m)
 {
-    if (message_well_formed(t->px, m))
-        step_message(t, m);
-    else
+    if (!message_well_formed(t->px, m))
         t->px->stats.malformed += 1;
+    else if (!t->px->forked)
+        step_message(t, m);
     /* Release the values that no handler took. */
     for (uint32_t i = 0; i < m->entry_count; i++) {
         log_window_release(t, m->entries[i].value);
@@ -463,6 +482,7 @@ void paxos_step(struct paxos *px, const struct paxos_event *ev, const struct pax
 {
     ASSERT(px->started);
     struct step_ctx t = {px, sink, ev->now, ev->random};
+    if (px->forked && ev->type != PAXOS_EV_MESSAGE) return;
     switch (ev->type) {
     case PAXOS_EV_TICK: step_tick(&t); break;
     case PAXOS_EV_MESSAGE: step_event_message(&t, ev->message); break;
@@ -480,9 +500,10 @@ void paxos_step(struct paxos *px, const struct paxos_event *ev, const struct pax
         else if (px->role == PAXOS_FOLLOWER && px->ballot)
             election_send_resigned(&t, paxos_reply_lsn(px), px->ballot);
         break;
+    case PAXOS_EV_FORKED: history_halt(&t); break;
     default: ASSERT(!"unknown event type");
     }
-    config_update_role(&t);
+    if (!px->forked) config_update_role(&t);
 }
 
 /* ---- queries ---- */
@@ -529,6 +550,11 @@ struct paxos_id paxos_config_id(const struct paxos *px)
 bool paxos_installing(const struct paxos *px)
 {
     return px->installing;
+}
+
+bool paxos_is_forked(const struct paxos *px)
+{
+    return px->forked;
 }
 
 uint64_t paxos_next_position(const struct paxos *px)
@@ -578,6 +604,7 @@ uint64_t paxos_match(const struct paxos *px, uint16_t replica)
 
 uint64_t paxos_deadline(const struct paxos *px)
 {
+    if (px->forked) return UINT64_MAX;
     uint64_t at = election_deadline(px), other = catchup_deadline(px);
     if (other < at) at = other;
     other = read_deadline(px);

@@ -197,6 +197,9 @@ enum {
     /* Flag on a catch-up (LEARN) message: the log entries after these are already being sent, so
      * the receiver need not request them. */
     PAXOS_F_STREAM = 16,
+    /* On PREVOTE_OK and PROMISE: the sender may have forgotten entries (paxos_doubt_log). */
+    PAXOS_F_DOUBT = 32,
+    PAXOS_F_MORE = 64, /* On ACCEPT: the leader has entries after these. */
 };
 
 struct paxos_message {
@@ -211,7 +214,12 @@ struct paxos_message {
     paxos_ballot released;
     uint64_t position;
     uint64_t chosen;
+    /* In ACCEPTED: a digest of the sender's history up to `chosen`, if the leader does not know
+     * that position to be chosen; otherwise 0 (rule P23). */
     uint64_t seq;
+    /* Only if paxos_message_has_turn: the first entry that the sender knows to be chosen among
+     * those with the highest origin, or zeroes (rule P23). */
+    struct paxos_id turn;
     /* A counter that changes whenever the sender's node votes to replace a leader on the receiver's
      * node. The receiving leader uses it to check that its lease still holds (lease.h). Sent in
      * PROMISE, ACCEPTED and CONFIRMED; 0 means that the sender does not know the receiver's node
@@ -229,6 +237,13 @@ struct paxos_message {
 static inline bool paxos_message_requests_entries(const struct paxos_message *m)
 {
     return m->type == PAXOS_FETCH || (m->type == PAXOS_NACK && m->flags & PAXOS_F_GAP);
+}
+
+/* These messages have a `turn`, and neither a `seq` nor a `mark`. */
+static inline bool paxos_message_has_turn(const struct paxos_message *m)
+{
+    return m->type == PAXOS_PREVOTE || m->type == PAXOS_PREPARE || m->type == PAXOS_ACCEPT ||
+           m->type == PAXOS_NACK || m->type == PAXOS_COMMIT;
 }
 
 enum paxos_event_type {
@@ -259,6 +274,9 @@ enum paxos_event_type {
      * `hash` describe the encoded member list, in which remaining replicas must keep their nodes.
      * Allowed only while paxos_can_reconfigure is true. */
     PAXOS_EV_RECONFIGURE,
+    /* Event: the caller knows that this replica's history is not the group's. Leads to
+     * PAXOS_FX_FORKED. */
+    PAXOS_EV_FORKED,
 };
 
 struct paxos_event {
@@ -308,6 +326,10 @@ enum paxos_effect_type {
     /* Notifies the caller that this replica is no longer the leader. The entries that it proposed
      * from log index `position` on may never be committed. */
     PAXOS_FX_DROPPED,
+    /* Notifies the caller that this replica has applied entries that the group has lost (rule P23).
+     * The machine ignores all further events. The caller must keep the state, stop serving it, and
+     * step PAXOS_EV_FORKED after each restart. */
+    PAXOS_FX_FORKED,
 };
 
 struct paxos_effect {
@@ -425,6 +447,10 @@ void paxos_defer_campaign(struct paxos *px);
  * sequence numbers from lsn_base + 1. */
 void paxos_start(struct paxos *px, uint64_t now, uint64_t random, uint64_t lsn_base,
                  const struct paxos_sink *sink);
+/* Call this after paxos_start if the log may lack its last writes, as after a power cut. Until the
+ * replica has caught up with a leader, or until the time `until`, its vote counts only in an
+ * election in which every voter takes part (rule P22). */
+void paxos_doubt_log(struct paxos *px, uint64_t until);
 
 /* Snapshot installation: the replica's state is replaced, and is unusable until the installation
  * completes. Call these functions only outside paxos_step. A leader lacks nothing and ignores them;
@@ -484,6 +510,7 @@ struct paxos_id paxos_config_id(const struct paxos *px);
  * votes but has no data) or a removed replica. */
 bool paxos_is_voter(const struct paxos *px);
 bool paxos_installing(const struct paxos *px);
+bool paxos_is_forked(const struct paxos *px); /* PAXOS_FX_FORKED has been emitted */
 /* Returns the log index that the next proposed entry will get. */
 uint64_t paxos_next_position(const struct paxos *px);
 uint16_t paxos_leader(const struct paxos *px); /* replica id of the known leader, or 0 */

@@ -6,6 +6,8 @@
  * - Any message in the network is delivered. Within a budget, it may also be kept as a duplicate.
  * - A log write completes.
  * - A replica crashes, keeps any prefix of its unsynced records, and restarts.
+ * - With --losses: a replica loses power, and restarts without its last entries, although they were
+ *   synced. It doubts its log (P22), except with --impatient, which models the end of that wait.
  * - A replica campaigns, or a leader proposes an entry.
  * - With --leases: time advances by one unit, a heartbeat is sent, or a leader transfers its
  *   leadership or resigns. Heartbeats and their replies are messages, so they too can be delayed or
@@ -24,6 +26,10 @@
  * - PROMISE, ACCEPTED and PREPARE are sent only after all earlier appends are on disk (P2).
  * - A serving leader has all chosen entries (P5).
  * - No leader chooses an entry while another leader's lease is valid (P8).
+ * - No replica finds that its history differs (P23).
+ *
+ * With --impatient, histories can differ. The properties that depend on agreement then give way to
+ * one: a leader chooses an entry only with a majority that has the same history up to it (P23).
  *
  * These reductions keep the state space small without hiding any order of events:
  * - Campaigns begin with PREPARE, because the pre-vote affects no checked property.
@@ -169,6 +175,7 @@ static bool is_chosen_on_disk(const struct paxos_entry *e)
 
 static void check_agreement(uint64_t from)
 {
+    if (bound.impatient) return;
     struct active_config f = config_at(from);
     for (uint64_t p = from; p < POSITIONS && (p == from || w->configs); p++) {
         uint64_t chosen = 0;
@@ -309,6 +316,17 @@ static void on_send(struct xreplica *r, const struct paxos_effect *fx)
     }
 }
 
+static void check_same_history(const struct xreplica *r, uint64_t position)
+{
+    uint8_t same = 0;
+    for (int i = 0; i < N; i++) {
+        const struct xreplica *o = &w->r[i];
+        bool has_other = o->applied >= position && o->fold_at[position] != r->fold;
+        if (o == r || (r->px.peer[i].match >= position && !has_other)) same |= (uint8_t)(1 << i);
+    }
+    if (!majority(same, 0)) violate("a replica with another history has confirmed an entry");
+}
+
 static void on_chosen(struct xreplica *r, const struct paxos_effect *fx)
 {
     const struct paxos_entry *e = fx->entry;
@@ -327,6 +345,11 @@ static void on_chosen(struct xreplica *r, const struct paxos_effect *fx)
     r->applied = e->position;
     if (e->kind != PAXOS_CONFIG && valid != fx->valid)
         violate("effect chain: an entry was applied to a different state than it was evaluated on");
+    r->fold_at[e->position] = r->fold;
+    if (bound.impatient) {
+        if (r->px.role == PAXOS_LEADER) check_same_history(r, e->position);
+        return;
+    }
     if (!is_chosen_on_disk(e))
         violate("an entry was treated as chosen although no majority has it on disk");
     uint64_t *truth = &w->truth[e->position], *fold = &w->fold[e->position];
@@ -371,7 +394,7 @@ static void on_serve_fetch(struct xreplica *r, const struct paxos_effect *fx)
  * replicas may already lead at higher ballots; leases and read confirmations handle that case. */
 static void check_complete(const struct xreplica *r)
 {
-    for (uint64_t p = r->px.chosen + 1; p < POSITIONS; p++)
+    for (uint64_t p = r->px.chosen + 1; p < POSITIONS && !bound.impatient; p++)
         for (int b = 0; b < ballot_index(r->px.ballot); b++)
             if (is_choice(b, p, config_at(p).config))
                 violate("a leader is serving although it lacks an entry chosen at a lower ballot");
@@ -397,6 +420,9 @@ static void on_effect(void *ctx, const struct paxos_effect *fx)
     case PAXOS_FX_CHOSEN: on_chosen(r, fx); break;
     case PAXOS_FX_SERVE_FETCH: on_serve_fetch(r, fx); break;
     case PAXOS_FX_SERVING: check_complete(r); break;
+    case PAXOS_FX_FORKED:
+        if (!bound.impatient) violate("a replica has halted, although no entry was lost");
+        break;
     default: break;
     }
 }
@@ -473,6 +499,8 @@ static void boot(struct xreplica *r, uint16_t id, bool fresh)
     paxos_restore_chosen(&r->px, r->disk_hint);
     paxos_start(&r->px, local_now(), 0, 0, &sink);
     r->px.campaign_at = UINT64_MAX;
+    if (r->doubts) paxos_doubt_log(&r->px, UINT64_MAX);
+    r->px.highest_seen = r->px.promised; /* The model has few rounds, and forgets no promise. */
     if (r->px.promised < r->disk_promised) violate("a promise was lost in a restart");
 }
 
@@ -481,6 +509,20 @@ static void do_crash(struct xreplica *r, uint32_t keep)
     for (uint32_t i = 0; i < keep; i++) record_sync(r, &r->tail[i]);
     r->tail_count = r->wait_count = 0;
     boot(r, (uint16_t)(r - w->r + 1), false);
+}
+
+/* The disk keeps only the entries up to `last`. The connections end with the machine. */
+static void do_lose(struct xreplica *r, uint64_t last)
+{
+    uint16_t id = (uint16_t)(r - w->r + 1);
+    uint32_t kept = 0;
+    for (uint32_t i = 0; i < w->net_count; i++)
+        if (w->net[i].m.from != id && w->net[i].m.to != id) w->net[kept++] = w->net[i];
+    w->net_count = kept;
+    memset(&r->disk_entry[last + 1], 0, (POSITIONS - last - 1) * sizeof *r->disk_entry);
+    r->disk_hint = u64_min(r->disk_hint, last);
+    r->doubts = !bound.impatient;
+    do_crash(r, 0);
 }
 
 /* ---- Canonical form ----
@@ -508,10 +550,11 @@ static struct hash128 hash_of(const uint64_t *from, const uint64_t *end)
 static void add_message(struct hash128 *sum, const struct xmessage *x)
 {
     const struct paxos_message *m = &x->m;
-    uint64_t word[12 + 7 * ENTRIES], *to = word;
+    uint64_t word[14 + 7 * ENTRIES], *to = word;
     *to++ = (uint64_t)m->type << 48 | (uint64_t)m->flags << 32 | (uint64_t)m->from << 16 | m->to;
     *to++ = m->ballot, *to++ = m->position, *to++ = m->chosen, *to++ = m->seq;
     if (bound.configs) *to++ = m->config;
+    if (bound.losses) *to++ = m->turn.position, *to++ = m->turn.origin;
     if (bound.leases) *to++ = m->released, *to++ = m->mark, *to++ = m->promised;
     for (uint32_t i = 0; i < m->entry_count; i++) to = put_entry(to, &x->entry[i]);
     struct hash128 h = hash_of(word, to);
@@ -545,6 +588,7 @@ static uint64_t *put_machine(uint64_t *to, const struct paxos *px)
                               px->transfer.lease_released};
     memcpy(to, field, sizeof field);
     to += sizeof field / sizeof *field;
+    if (bound.losses) *to++ = px->doubt_until, *to++ = px->votes & px->doubts, *to++ = px->forked;
     if (bound.configs)
         *to++ = px->opt.config_id.position, *to++ = px->opt.config_id.origin, *to++ = px->config_at;
     for (int i = 0; i < px->opt.config.count && px->role >= PAXOS_CANDIDATE; i++) {
@@ -568,8 +612,9 @@ static uint64_t *put_replica(uint64_t *to, const struct xreplica *r)
 {
     struct hash128 waits = {0, 0};
     to = put_machine(to, &r->px);
-    *to++ = r->disk_promised, *to++ = r->disk_hint, *to++ = r->fold;
-    for (uint64_t p = r->disk_hint + 1; p < POSITIONS; p++) to = put_entry(to, &r->disk_entry[p]);
+    *to++ = r->disk_promised, *to++ = r->disk_hint << 1 | r->doubts, *to++ = r->fold;
+    for (uint64_t p = w->losses < bound.losses ? 1 : r->disk_hint + 1; p < POSITIONS; p++)
+        to = put_entry(to, &r->disk_entry[p]);
     for (uint32_t i = 0; i < r->tail_count; i++) {
         *to++ = r->tail[i].promised, *to++ = r->tail[i].chosen;
         to = put_entry(to, &r->tail[i].entry);
@@ -611,7 +656,8 @@ struct hash128 world_hash(void)
     for (uint32_t i = 0; i < w->net_count; i++) add_message(&net, &w->net[i]);
     *to++ = net.a, *to++ = net.b;
     *to++ = w->now << 32 | w->campaigns << 24 | w->data << 16 | w->crashes << 8 | w->dups;
-    *to++ = w->configs << 24 | w->fetches << 16 | w->beats << 8 | w->handovers;
+    *to++ = (uint64_t)w->losses << 32 | w->configs << 24 | w->fetches << 16 | w->beats << 8 |
+            w->handovers;
     return hash_of(word, put_votes(to));
 }
 
@@ -762,7 +808,7 @@ void act(struct action a)
     struct xreplica *r = &w->r[a.replica];
     static const char *const name[] = {"",         "",        "sync",        "crash",
                                        "campaign", "propose", "time passes", "heartbeat",
-                                       "transfer", "resign",  "reconfigure"};
+                                       "transfer", "resign",  "reconfigure", "power cut"};
     if (verbose && a.type >= A_SYNC)
         printf("  %s replica %u (%u)\n", name[a.type], a.replica + 1, a.arg);
     leases_load();
@@ -771,6 +817,7 @@ void act(struct action a)
     case A_DUPLICATE: w->dups += 1, do_deliver(a.arg, true); break;
     case A_SYNC: do_sync(r); break;
     case A_CRASH: w->crashes += 1, do_crash(r, a.arg); break;
+    case A_LOSE: w->losses += 1, do_lose(r, a.arg); break;
     case A_CAMPAIGN: do_campaign(r); break;
     case A_PROPOSE:
         w->data += 1;
@@ -806,7 +853,7 @@ static bool may_campaign(const struct xreplica *r)
 {
     if (w->campaigns >= bound.ballots || r->px.role == PAXOS_CANDIDATE) return false;
     if (w->campaigns == 0 && r != &w->r[1]) return false;
-    if (!paxos_may_lead(&r->px)) return false;
+    if (!paxos_may_lead(&r->px) || r->px.forked) return false;
     return !bound.leases || election_permits(&r->px, r->px.opt.replica, 0, local_now());
 }
 
@@ -835,6 +882,8 @@ uint32_t actions(struct action *out)
         if (w->crashes < bound.crashes && w->campaigns)
             for (uint8_t keep = 0; keep <= r->tail_count; keep++)
                 if (keep < r->tail_count || keep == 0) out[n++] = (struct action){A_CRASH, i, keep};
+        for (uint8_t last = 0; w->losses < bound.losses && last < r->px.last; last++)
+            out[n++] = (struct action){A_LOSE, i, last};
         if (may_campaign(r)) out[n++] = (struct action){A_CAMPAIGN, i, 0};
         if (w->data < bound.data && paxos_can_propose(&r->px, 1))
             out[n++] = (struct action){A_PROPOSE, i, 0};

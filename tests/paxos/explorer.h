@@ -47,13 +47,14 @@ struct xreplica {
     struct lease_peer lease[N + 1];
     uint64_t no_promise_until;
     uint32_t incarnation;
+    bool doubts; /* It has lost power, and a restart does not end its wait. */
     /* The disk: a summary of the synced records, and the counts of unsynced records (`tail`), which
      * a crash may lose, and of delayed messages (`wait`). */
     uint64_t disk_promised, disk_hint, disk_own;
     struct paxos_entry disk_entry[POSITIONS];
     uint32_t tail_count, wait_count;
     /* The application's state machine. */
-    uint64_t applied, fold;
+    uint64_t applied, fold, fold_at[POSITIONS];
     struct paxos_id last_valid;
     /* Only the first tail_count and wait_count elements are meaningful. */
     struct xrecord tail[TAIL];
@@ -75,7 +76,7 @@ struct world {
     uint32_t net_count;
     /* the budgets used so far */
     uint32_t campaigns, data, crashes, dups, times, beats, handovers, fetches;
-    uint32_t configs;
+    uint32_t configs, losses;
     /* The history of proposals and votes, from which the checker derives the chosen entries. */
     /* the identity hash of the entry proposed at (ballot, position) */
     uint64_t value[BALLOTS][POSITIONS];
@@ -89,7 +90,8 @@ struct world {
 /* The maximum number of each kind of event on one path. */
 struct bounds {
     uint32_t ballots, data, crashes, dups, times, beats, handovers, fetches, configs, learners;
-    bool leases;
+    bool leases, impatient;
+    uint32_t losses;
 };
 
 enum {
@@ -103,7 +105,8 @@ enum {
     A_BEAT,
     A_TRANSFER,
     A_RESIGN,
-    A_RECONFIGURE
+    A_RECONFIGURE,
+    A_LOSE
 };
 struct action {
     uint8_t type, replica, arg;

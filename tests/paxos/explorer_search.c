@@ -2,7 +2,8 @@
  * first, or takes random walks. explorer.c defines the states and the checked properties.
  *
  *    explorer [--ballots N] [--data N] [--crashes N] [--dups N] [--fetches N] [--leases]
- *             [--configs N] [--learners 0] [--walks N] [--seed S] [--max-states N]
+ *             [--configs N] [--learners 0] [--losses N] [--impatient]
+ *             [--walks N] [--seed S] [--max-states N]
  *
  * --walks samples random paths, for bounds that are too wide for an exhaustive search. The exit
  * status is 0 if no violation was found, 1 if one was found (its path is printed), and 2 for a
@@ -198,6 +199,10 @@ int main(int argc, char **argv)
             bound.ballots = 3, states_max = 60000000;
             continue;
         }
+        if (!strcmp(a, "--impatient")) {
+            bound.impatient = true;
+            continue;
+        }
         if (i + 1 == argc) return fprintf(stderr, "explorer: %s needs a number\n", a), 2;
         uint64_t v = (uint64_t)atoll(argv[++i]);
         if (!strcmp(a, "--ballots"))
@@ -206,6 +211,8 @@ int main(int argc, char **argv)
             bound.data = (uint32_t)v;
         else if (!strcmp(a, "--crashes"))
             bound.crashes = (uint32_t)v;
+        else if (!strcmp(a, "--losses"))
+            bound.losses = (uint32_t)v;
         else if (!strcmp(a, "--dups"))
             bound.dups = (uint32_t)v;
         else if (!strcmp(a, "--fetches"))

@@ -26,6 +26,12 @@ test('paxos explorer crash', paxos_explorer, args: ['--dups', '0', '--fetches', 
 test('paxos explorer catch-up', paxos_explorer, args: ['--crashes', '0', '--dups', '0'], suite: ['explorer', 'verify'], timeout: 300)
 test('paxos explorer resignation', paxos_explorer, args: ['--handovers', '1', '--data', '0', '--dups', '0', '--fetches', '0'],
   suite: ['explorer', 'verify'], timeout: 300)
+test('paxos explorer power cut', paxos_explorer, args: ['--losses', '1', '--crashes', '0', '--dups', '0', '--fetches', '0'],
+  suite: ['explorer', 'verify'], timeout: 300)
+test('paxos explorer power cut walks', paxos_explorer, args: ['--losses', '1', '--ballots', '3', '--data', '3', '--walks', '100000'],
+  suite: ['explorer', 'verify'], timeout: 300)
+test('paxos explorer two histories', paxos_explorer, args: ['--losses', '1', '--impatient', '--data', '2', '--crashes', '0', '--dups', '0',
+  '--fetches', '0'], suite: ['explorer', 'background'], timeout: 900)
 test('paxos explorer walks', paxos_explorer, args: ['--ballots', '4', '--data', '3', '--walks', '100000'], suite: ['explorer', 'verify'],
   timeout: 300)
 test('paxos explorer leases', paxos_explorer, args: ['--leases', '--crashes', '0', '--dups', '0', '--fetches', '0', '--data', '0',

@@ -45,6 +45,11 @@ expect_detected low_ballot env "$unit" reconfig
 expect_detected non_member_mark env "$unit" reconfig
 expect_detected unmarked_support "$members" --leases --ballots 3 --beats 4 --walks 300000
 expect_detected resign_with_later_chosen "$explorer" $search --data 0 --handovers 1
+expect_detected doubt_ignored "$explorer" --losses 1 --crashes 0 --dups 0 --fetches 0
+expect_detected doubt_ends_early env "$unit" trace
+expect_detected ignore_turn env "$unit" trace
+expect_detected skip_foreign_entry env "$unit" trace
+expect_detected count_other_history "$explorer" --losses 1 --impatient --data 2 --crashes 0 --dups 0 --fetches 0
 
 "$hunt" --seeds 500 || survivors=$((survivors + 1))
 "$hunt" --reconfigure 1 --seeds 500 || survivors=$((survivors + 1))

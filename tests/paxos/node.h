@@ -113,8 +113,9 @@ static inline void node_note_message(struct node *n, const struct paxos_message 
     if (m->chosen) node_note(n, " chosen=%llu", (unsigned long long)m->chosen);
     if (m->config) node_note(n, " config=%llu", (unsigned long long)m->config);
     if (m->seq) node_note(n, " seq=%llu", (unsigned long long)m->seq);
-    static const char *const flag[] = {"leader", "lease", "behind", "gap", "stream"};
-    for (int i = 0; i < 5; i++)
+    static const char *const flag[] = {"leader", "lease", "behind", "gap",
+                                       "stream", "doubt", "more"};
+    for (int i = 0; i < 7; i++)
         if (m->flags >> i & 1) node_note(n, " %s", flag[i]);
     for (uint32_t i = 0; i < m->entry_count; i++) node_note_entry(n, &m->entries[i]);
 }
@@ -164,6 +165,7 @@ static inline void node_emit(void *ctx, const struct paxos_effect *fx)
     case PAXOS_FX_DROPPED:
         node_note(n, "dropped from %llu\n", (unsigned long long)fx->position);
         break;
+    case PAXOS_FX_FORKED: node_note(n, "forked\n"); break;
     default: node_note(n, "effect %u\n", fx->type);
     }
 }

@@ -1211,3 +1211,113 @@ TEST(a_message_with_too_many_entries_is_malformed)
     assert_int_equal(n.px.chosen, PAXOS_ENTRIES_MAX);
     node_end(&n);
 }
+
+/* ---- Disks that lose writes ---- */
+
+/* Replica 3 may have the only copy of an entry that replica 1 has forgotten (P22). */
+TEST(a_doubting_vote_counts_only_with_all_others_or_after_the_wait)
+{
+    NODE(a, .id = 1, .replicas = 3);
+    paxos_doubt_log(&a.px, a.now + 5000 * MS);
+    node_recv(&a, PREVOTE(.from = 2, .ballot = B(1, 2)));
+    EXPECT_TRACE(&a, "send 1->2 prevote_ok b=1.2 promised=64.0 doubt\n");
+    a.now += 5000 * MS;
+    node_recv(&a, PREVOTE(.from = 2, .ballot = B(1, 2)));
+    EXPECT_TRACE(&a, "send 1->2 prevote_ok b=1.2 promised=64.0\n");
+
+    NODE(b, .id = 2, .replicas = 3);
+    node_step(&b, (struct paxos_event){.type = PAXOS_EV_CAMPAIGN});
+    node_recv(&b, PREVOTE_OK(.from = 1, .ballot = B(1, 2), .flags = PAXOS_F_DOUBT));
+    assert_int_equal(paxos_role(&b.px), PAXOS_PRECANDIDATE);
+    node_recv(&b, PREVOTE_OK(.from = 3, .ballot = B(1, 2), .flags = PAXOS_F_DOUBT));
+    node_sync(&b);
+    node_recv(&b, PROMISE(.from = 1, .ballot = B(1, 2), .flags = PAXOS_F_DOUBT));
+    assert_int_equal(paxos_role(&b.px), PAXOS_CANDIDATE);
+    node_recv(&b, PROMISE(.from = 3, .ballot = B(1, 2), .flags = PAXOS_F_DOUBT));
+    assert_int_equal(paxos_role(&b.px), PAXOS_LEADER);
+    node_end(&a);
+    node_end(&b);
+}
+
+TEST(doubt_ends_with_the_last_entry_of_a_leader)
+{
+    NODE(n, .id = 1, .replicas = 3);
+    paxos_doubt_log(&n.px, UINT64_MAX);
+    node_recv(&n, COMMIT(.from = 2, .ballot = B(1, 2)));
+    EXPECT_TRACE(&n, "send 1->2 fetch at=1\n"
+                     "role follower leader=2\n");
+    node_recv(
+        &n, ACCEPT(.from = 2, .ballot = B(1, 2), .flags = PAXOS_F_MORE, ENTRIES(NOOP(1, B(1, 2)))));
+    node_recv(&n, ACCEPT(.from = 2, .ballot = B(1, 2), .position = 2));
+    assert_true(n.px.doubt_until);
+    node_recv(
+        &n, ACCEPT(.from = 2, .ballot = B(1, 2), .position = 1, ENTRIES(E(2, B(1, 2), 'A', 0, 0))));
+    assert_false(n.px.doubt_until);
+    node_end(&n);
+}
+
+static void apply_a_at_2(struct node *n)
+{
+    node_recv(n, ACCEPT(.from = 2, .ballot = B(1, 2), .chosen = 2,
+                        ENTRIES(NOOP(1, B(1, 2)), E(2, B(1, 2), 'A', 0, 0))));
+    node_sync(n);
+    node_clear_trace(n);
+}
+
+/* A turn above the replica's last valid entry proves nothing (P23). */
+TEST(a_replica_halts_if_a_later_ballot_has_chosen_one_of_its_positions)
+{
+    NODE(n, .id = 1, .replicas = 3);
+    apply_a_at_2(&n);
+    node_recv(&n, PREVOTE(.from = 3, .ballot = B(3, 3), .position = 3, .turn = {3, B(2, 3)}));
+    assert_false(paxos_is_forked(&n.px));
+    node_clear_trace(&n);
+    node_recv(&n, ACCEPT(.from = 3, .ballot = B(2, 3), .position = 2, .chosen = 2,
+                         .turn = {2, B(2, 3)}, ENTRIES(E(3, B(2, 3), 'B', 0, 0))));
+    EXPECT_TRACE(&n, "role follower leader=0\n"
+                     "forked\n"
+                     "release B\n");
+    node_recv(&n, PREPARE(.from = 3, .ballot = B(4, 3), .position = 9));
+    node_tick(&n, 10000);
+    EXPECT_TRACE(&n, "");
+    node_end(&n);
+}
+
+TEST(a_replica_neither_accepts_nor_learns_an_entry_on_top_of_another_history)
+{
+    NODE(a, .id = 1, .replicas = 3);
+    apply_a_at_2(&a);
+    /* This leader does not know position 2 to be chosen, so it may merely be deposed. */
+    node_recv(&a, ACCEPT(.from = 3, .ballot = B(2, 3), .position = 2, .chosen = 1,
+                         ENTRIES(E(3, B(2, 3), 'C', 2, B(2, 3)))));
+    assert_true(a.px.last == 2 && !paxos_is_forked(&a.px));
+    node_recv(&a, ACCEPT(.from = 3, .ballot = B(2, 3), .position = 2, .chosen = 2,
+                         ENTRIES(E(3, B(2, 3), 'C', 2, B(2, 3)))));
+    assert_true(a.px.last == 2 && paxos_is_forked(&a.px));
+
+    NODE(b, .id = 1, .replicas = 3);
+    apply_a_at_2(&b);
+    node_recv(&b, LEARN(.from = 3, .chosen = 3, ENTRIES(E(3, B(2, 3), 'C', 2, B(2, 3)))));
+    assert_true(b.px.last == 2 && paxos_is_forked(&b.px));
+    node_end(&a);
+    node_end(&b);
+}
+
+TEST(a_leader_does_not_count_a_replica_that_has_chosen_another_entry)
+{
+    NODE(other, .id = 3, .replicas = 3);
+    apply_a_at_2(&other);
+    NODE(n, .id = 1, .replicas = 3);
+    node_lead(&n);
+    node_propose(&n, 'B');
+    node_sync(&n);
+    node_recv(&n, ACCEPTED(.from = 3, .ballot = B(1, 1), .position = 2, .chosen = 2,
+                           .seq = history_digest(&other.px)));
+    assert_int_equal(paxos_chosen(&n.px), 1);
+    other.px.last_valid.origin = B(1, 1);
+    node_recv(&n, ACCEPTED(.from = 3, .ballot = B(1, 1), .position = 2, .chosen = 2,
+                           .seq = history_digest(&other.px)));
+    assert_int_equal(paxos_chosen(&n.px), 2);
+    node_end(&n);
+    node_end(&other);
+}
