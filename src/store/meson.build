@@ -1,7 +1,7 @@
 # Two libraries: the write-ahead log, and a group's storage layers (memtables on top of the storage
 # engine).
 wal_lib = static_library('synod_wal',
-  files('wal.c', 'wal_cipher.c', 'wal_gc.c', 'wal_index.c', 'wal_print.c', 'wal_read.c', 'wal_retained.c', 'wal_scan.c', 'wal_record.c'),
+  files('wal.c', 'wal_cipher.c', 'wal_end.c', 'wal_gc.c', 'wal_index.c', 'wal_print.c', 'wal_read.c', 'wal_retained.c', 'wal_scan.c', 'wal_record.c'),
   include_directories: inc, dependencies: crypto_dep)
 wal_dep = declare_dependency(link_with: wal_lib, dependencies: crypto_dep)
 

@@ -406,6 +406,7 @@ void wal_end_iteration(struct wal *l)
     }
     if (now >= idle_marker_at(l)) wal_put(l, &(struct wal_record){.type = WAL_MARKER});
     start_writes(l);
+    wal_end_update(l, now);
     wal_start_reads(l);
 }
 
@@ -413,6 +414,7 @@ uint64_t wal_deadline(const struct wal *l)
 {
     uint64_t at = idle_marker_at(l), now = l->in_flight_count ? io_now(l->io) : 0;
     if (wal_is_batching(l, now)) at = u64_min(at, now + WAL_BATCHING_NS - wal_write_age(l, now));
+    at = u64_min(at, wal_end_deadline(l));
     if (l->erase_retry_at && l->erase_retry_at < at) at = l->erase_retry_at;
     if (l->retained.retry_at && l->retained.retry_at < at) at = l->retained.retry_at;
     return l->create_failed && l->retry_at < at ? l->retry_at : at;
@@ -628,6 +630,7 @@ enum wal_open_result wal_open(struct io *io, const struct wal_options *options,
         wal_free(l);
         return e;
     }
+    wal_end_open(l);
     /* The first block after opening proves that all replayed records are durable. Its higher epoch
      * also invalidates the discarded tail permanently. */
     wal_put(l, &(struct wal_record){.type = WAL_MARKER});
@@ -654,6 +657,8 @@ static void destroy(struct wal *l, bool close)
         wal_segment_free(s);
     }
     for (uint32_t i = 0; i < l->spare_count && close; i++) io_file_close(l->io, l->spare[i].file);
+    if (l->end.file && close) io_file_close(l->io, l->end.file);
+    mem_free(l->end.raw);
     mem_free(l->segment);
     mem_free(l->spare);
     buf_deinit(&l->undeleted);

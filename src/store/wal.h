@@ -72,6 +72,8 @@ struct wal_options {
     /* For tests of large numbers: a new WAL starts its counters (of segment files, reopenings and
      * records) above this value. */
     uint64_t counter_start;
+    uint64_t boot;     /* Identifies this start of the machine; 0 if that is unknown. */
+    uint64_t doubt_ns; /* See wal_doubt_until. */
     /* If not NULL, new segments are encrypted. Segments with plaintext are then freed as if the WAL
      * were over its quota, and are overwritten with zeros. Must outlive the WAL. */
     struct keyring *keyring;
@@ -289,5 +291,11 @@ void wal_check(const struct wal *l);
  * unencrypted WAL. */
 int wal_print(struct io *io, struct keyring *keyring, bool dump,
               void (*line)(void *ctx, const char *text), void *ctx);
+
+/* Returns the time until which the WAL's last writes are in doubt, because the machine stopped
+ * while the WAL was open; or 0. That is options.doubt_ns after the opening. */
+uint64_t wal_doubt_until(const struct wal *l);
+/* Records that the process is about to exit in order. Blocks for one write. */
+void wal_note_clean_stop(struct wal *l);
 
 #endif

@@ -26,6 +26,7 @@
 
 #include "base/list.h"
 #include "base/map.h"
+#include "store/wal_end.h"
 #include "store/wal_retained.h"
 
 #define WAL_IN_FLIGHT_MAX 2u /* Maximum number of concurrent writes. */
@@ -200,6 +201,7 @@ struct wal {
     struct wal_group *group_cache;
     uint64_t page_count; /* The total over all groups. */
     struct wal_retained retained;
+    struct wal_end end;
 
     struct list reads, reading; /* Queued reads, and reads in flight. */
     uint32_t reading_count;

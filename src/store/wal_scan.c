@@ -309,6 +309,7 @@ static enum wal_open_result scan_beyond_end(struct scan *s)
 static enum wal_open_result classify_tail(struct scan *s)
 {
     enum wal_open_result e = scan_beyond_end(s);
+    if (s->remembered.wal_id == s->wal_id) s->proven = u64_max(s->proven, s->remembered.lsn);
     if (e || wal_classify_tail(s->end, s->proven) == WAL_TAIL_TORN) return e;
     uint32_t i = find_sequence(s, s->sequence);
     return FAIL(s, WAL_E_CORRUPT,
@@ -354,7 +355,8 @@ bool wal_load_keyring(struct io *io, struct master_keys *masters, struct keyring
 enum wal_open_result scan_run(struct scan *s, struct io *io, struct keyring *keyring,
                               const struct scan_sink *sink)
 {
-    *s = (struct scan){.io = io, .keyring = keyring};
+    /* A running node may extend its WAL during a check, so the remembered end is read first. */
+    *s = (struct scan){.io = io, .keyring = keyring, .remembered = wal_end_load(io)};
     enum wal_open_result e = read_headers(s);
     if (e || s->count == 0) return e;
     e = check_file_sizes(s);

@@ -8,6 +8,7 @@
 #define SYNOD_STORE_WAL_SCAN_H
 
 #include "store/wal_cipher.h"
+#include "store/wal_end.h"
 
 #define WAL_FILE_PREFIX "log-"
 #define WAL_NAME_MAX    32
@@ -76,6 +77,7 @@ struct scan {
     /* The highest log sequence number that a header beyond the end of the valid data records as
      * durable. If it is past that end, the WAL is corrupt. */
     uint64_t proven;
+    struct wal_end_record remembered; /* Further proof, from outside the segments. */
     bool torn; /* Data of a later write was found beyond the end of the chain. */
     struct scan_window window;
     struct buf plain;                /* The decrypted record. */

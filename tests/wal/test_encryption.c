@@ -271,7 +271,7 @@ TEST(an_idle_wal_erases_all_its_plaintext_and_keeps_what_is_needed)
     idle(&g);
     assert_int_equal(plaintext_bytes(&g), 0);
     assert_false(disk_contains(&g, BYTES(SECRET)));
-    assert_true(wal_deadline(g.l) == UINT64_MAX);
+    assert_true(wal_deadline(g.l) == wal_end_deadline(g.l));
     rig_crash(&g, 0);
     rig_start(&g);
     EXPECT_BYTES(rig_replayed_entry(&g, 1, first)->value, SECRET);

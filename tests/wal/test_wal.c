@@ -756,7 +756,7 @@ TEST(an_idle_wal_writes_one_marker_that_proves_its_last_write_durable)
         g.f.now += WAL_IDLE_NS;
     }
     assert_true(g.f.writes == writes + 1);
-    assert_true(wal_deadline(g.l) == UINT64_MAX);
+    assert_true(wal_deadline(g.l) == wal_end_deadline(g.l));
 
     const struct wal_location *p = index_find(index_group(g.l, 1), 1);
     fake_flip(&g.f, "log-000001", p->offset);
@@ -802,7 +802,7 @@ TEST(the_wal_can_be_freed_with_writes_reads_and_file_creation_in_flight)
     g.l = NULL;
     fake_run(&g.f, UINT32_MAX, false);
     assert_int_equal(range.calls, 0);
-    assert_true(opened == 2 && g.f.opened == 1); /* The forgotten spare is still open. */
+    assert_true(opened == 3 && g.f.opened == 1); /* The forgotten spare is still open. */
     rig_start(&g);
     assert_non_null(rig_replayed_entry(&g, 1, 2));
     rig_deinit(&g);
@@ -876,6 +876,7 @@ TEST(a_failed_read_during_recovery_is_never_taken_for_the_end_of_the_wal)
         rig_settle(&g);
     }
     rig_crash(&g, 0);
+    assert_int_equal(io_file_remove(&g.f.io, WAL_END_FILE), 0); /* It would reveal a short WAL. */
     uint32_t failing = 0;
     enum wal_open_result result;
     do {
