@@ -33,6 +33,7 @@ node_sources = files(
   'replica/disk_space.c',
   'replica/evaluate.c',
   'replica/expire.c',
+  'replica/fork.c',
   'replica/group.c',
   'replica/handoff.c',
   'replica/hot_keys.c',

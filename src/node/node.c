@@ -69,6 +69,7 @@ static void config_defaults(struct node_config *c)
     default_u32(&c->timing.election_ms, NODE_ELECTION_MS);
     default_u32(&c->timing.probation_ms, NODE_PROBATION_MS);
     default_u32(&c->timing.campaigns_max, 128);
+    default_u32(&c->timing.power_cut_wait_ms, 30000);
     default_u32(&c->txn_queue_ms, 7000);
     default_u32(&c->clients_limit, 1000000);
     default_u32(&c->capacity, 100);
@@ -156,6 +157,8 @@ static bool open_state(struct node *n, char *error, size_t error_size)
                                   .spare_segments = 1,
                                   .disk_sharers = n->config.lanes.count,
                                   .counter_start = n->config.age.counters,
+                                  .boot = n->config.boot_id,
+                                  .doubt_ns = n->config.timing.power_cut_wait_ms * MS,
                                   .keyring = n->config.keyring,
                                   .synced = on_wal_synced,
                                   .fatal = on_wal_failed,

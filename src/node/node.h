@@ -95,6 +95,9 @@ struct node_timing {
     uint32_t election_ms;   /* 0: 300 */
     uint32_t probation_ms;  /* a sick node's first probation; 0: 20,000 */
     uint32_t campaigns_max; /* most concurrent elections that this node starts; 0: 128 */
+    /* After a power cut, the longest wait for absent voters (docs/internals/paxos.md, P22);
+     * 0: 30,000 */
+    uint32_t power_cut_wait_ms;
 };
 
 /* The resources for the tasks of map-reduce jobs. */
@@ -283,6 +286,7 @@ struct node_config {
     /* For tests: the node acts as a release with this CLUSTER_VERSION, which may be an earlier or a
      * later one. It writes the same formats. 0: this release. */
     uint8_t release_version;
+    uint64_t boot_id;           /* changes with each start of the machine; 0: unknown */
     bool no_relays;             /* for tests: a broken link stays broken (cluster/relay.h) */
     bool scripting_disabled;    /* reject all Lua: scripts, functions and jobs */
     const char *http_hosts;     /* further host names of the console, separated by commas */

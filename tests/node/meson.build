@@ -104,7 +104,7 @@ endforeach
 
 # The findings of `synod doctor`, and their remedies.
 doctor_files = ['test_findings.c',
-  'test_remedies_clients.c', 'test_remedies_configuration.c', 'test_remedies_nodes.c']
+  'test_fork.c', 'test_remedies_clients.c', 'test_remedies_configuration.c', 'test_remedies_nodes.c']
 remedy_dep = declare_dependency(link_with: static_library('test_remedy', 'remedy.c',
     include_directories: test_inc, dependencies: cluster_dependencies),
   include_directories: include_directories('.'), dependencies: cluster_dep)

@@ -5,6 +5,7 @@
 
 #include "base/mem.h"
 #include "node/groups/groups.h"
+#include "node/replica/fork.h"
 #include "ring/ring.h"
 #include "shard/key_layout.h"
 #include "store/engine.h"
@@ -431,9 +432,9 @@ static void corrupt_checksum(struct cluster *c, uint32_t node, uint32_t group)
     buf_deinit(&key), buf_deinit(&value);
 }
 
-/* One replica differs from the other two and is rebuilt. It is a follower in the first round and
+/* One replica differs from the other two and stops. It is a follower in the first round and
  * the leader in the second. */
-TEST(a_replica_whose_state_checksum_differs_from_the_majority_is_rebuilt)
+TEST(a_replica_whose_state_checksum_differs_from_the_majority_stops)
 {
     for (uint32_t corrupted = 1; corrupted <= 2; corrupted++) {
         struct cluster c;
@@ -447,9 +448,9 @@ TEST(a_replica_whose_state_checksum_differs_from_the_majority_is_rebuilt)
         /* A follower that reaches only the leader would lose the tie. */
         world_pause(c.w, leader, 100 * 1000000ull);
         for (uint32_t i = 1; i <= corrupted; i++) cluster_start(&c, (leader + i) % 3);
-        for (int i = 0; i < 200 && !c.member[odd].installs; i++) cluster_run(&c, 100);
-        cluster_run(&c, 5000);
-        for (uint32_t i = 0; i < 3; i++) assert_int_equal(c.member[i].installs, i == odd);
+        cluster_run(&c, 10000);
+        for (uint32_t i = 0; i < 3; i++)
+            assert_int_equal(group_is_forked(group_find(c.member[i].node, 0)), i == odd);
         expect_all(&c, odd, "a");
         cluster_deinit(&c);
     }

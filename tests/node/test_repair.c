@@ -467,13 +467,13 @@ TEST(a_rebuild_sends_only_the_rows_that_differ)
     cluster_deinit(&c);
 }
 
-TEST(a_replica_that_has_diverged_receives_only_the_rows_that_differ)
+TEST(a_suspect_replica_receives_only_the_rows_that_differ)
 {
     struct cluster c;
     start(&c, 3);
     uint32_t node = cluster_leader(&c, 0) == 1 ? 2 : 1;
     add_stray_row(&c, node);
-    replica_on(&c, node)->shard->checksum.sum++;
+    group_rebuild(replica_on(&c, node), "a test has changed a row");
     client_check(client_open(&c, 0), "SET other 1", "+OK\r\n");
     AWAIT(&c, c.member[node].installs && is_healthy_voter(&c, node) && has_same_rows(&c, 0, node));
     assert_in_range(bytes_sent(&c), 1, DATA_BYTES / 10);

@@ -6,6 +6,7 @@
 #include "base/hash.h"
 #include "node/groups/groups.h"
 #include "node/replica/background.h"
+#include "node/replica/fork.h"
 #include "node/replica/read_index.h"
 #include "node/replica/receipts.h"
 #include "node/replica/replica.h"
@@ -264,7 +265,7 @@ static void write_for_a_while(struct cluster *c)
     }
 }
 
-TEST(of_two_replicas_that_differ_the_follower_is_rebuilt)
+TEST(of_two_replicas_that_differ_the_follower_stops)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 3);
@@ -273,9 +274,10 @@ TEST(of_two_replicas_that_differ_the_follower_is_rebuilt)
     for (uint32_t i = 0; i < 3; i++) /* as after a rebuild: the dead replica has no vote */
         if (c.member[i].node) consistency_reset(replica_on(&c, i));
     replica_on(&c, follower)->shard->checksum.sum++;
-    write_for_a_while(&c);
-    assert_int_equal(c.member[leader].installs, 0);
-    assert_int_equal(c.member[follower].installs, 1);
+    client_check(client_open(&c, leader), "SET k v", OK);
+    cluster_run(&c, 1000);
+    assert_false(group_is_forked(replica_on(&c, leader)));
+    assert_true(group_is_forked(replica_on(&c, follower)));
     cluster_deinit(&c);
 }
 
@@ -287,10 +289,11 @@ TEST(replicas_without_a_checksum_adopt_the_leaders_and_then_detect_divergence)
     for (uint32_t i = 0; i < 3; i++)
         replica_on(&c, i)->shard->checksum = (struct state_checksum){.sum = i + 1};
     write_for_a_while(&c);
-    for (uint32_t i = 0; i < 3; i++) assert_int_equal(c.member[i].installs, 0);
+    for (uint32_t i = 0; i < 3; i++) assert_false(group_is_forked(replica_on(&c, i)));
     replica_on(&c, follower)->shard->checksum.sum++;
     write_for_a_while(&c);
-    for (uint32_t i = 0; i < 3; i++) assert_int_equal(c.member[i].installs, i == follower);
+    for (uint32_t i = 0; i < 3; i++)
+        assert_int_equal(group_is_forked(replica_on(&c, i)), i == follower);
     cluster_deinit(&c);
 }
 

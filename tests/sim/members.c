@@ -103,6 +103,7 @@ static void member_reap(struct member *m, enum world_death how)
     member_encryption_close(m);
     faulty_engine_close(m);
     world_reap(s->w, m->host, how);
+    m->config.boot_id += how == WORLD_POWER;
     m->state = MEMBER_DOWN;
 }
 

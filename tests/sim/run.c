@@ -255,6 +255,8 @@ static void draw_knobs(struct sim *s)
     c->timing.campaigns_max = (uint32_t)PICK(s, 0, 1, 2);
     /* The longest probation must end while the cluster converges. */
     c->timing.probation_ms = 100u << hash_mix(s->options.seed ^ 0x7369636b) % 3;
+    c->timing.power_cut_wait_ms = 100u << hash_mix(s->options.seed ^ 0x706f776572) % 5;
+    c->boot_id = 1;
     c->jobs.slots = 2;
     EXTENSION_FOR_EACH (sim_extensions, x)
         if (x->configure && sim_has_extension(s, x)) x->configure(s, c);

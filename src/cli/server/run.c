@@ -3,6 +3,7 @@
 #include "object_store/target.h"
 #include "base/crash.h"
 #include "base/list.h"
+#include "base/hash.h"
 #include "base/mem.h"
 #include "cli/server/recover_dir.h"
 #include "cli/server/restore_dir.h"
@@ -595,6 +596,14 @@ static struct engine *open_scratch_engine(void *ctx, struct object_error *error)
                              error->text, sizeof error->text);
 }
 
+/* Returns 0 if the kernel does not show it. */
+static uint64_t boot_id(void)
+{
+    SCOPED_BUF text = {0};
+    bool is_known = security_read_file("/proc/sys/kernel/random/boot_id", &text) == 0;
+    return is_known ? hash64(buf_bytes(&text), 0) | 1 : 0;
+}
+
 /* The result borrows from `s` and `o`. */
 static struct node_config node_config_of(struct server *s, struct server_options *o,
                                          uint64_t memory)
@@ -609,6 +618,7 @@ static struct node_config node_config_of(struct server *s, struct server_options
         .password = o->password,
         .no_client_handoff = o->no_client_handoff,
         .hold_cluster_version = o->hold_cluster_version,
+        .boot_id = boot_id(),
         .protected_mode = o->protected_mode,
         .http_hosts = o->http_hosts,
         .scripting_disabled = o->scripting_disabled,

@@ -343,6 +343,11 @@ void node_start_participating(struct node *n, bool is_first_time)
     for (int i = 0; start && i <= NODE_POSITIONS; i++)
         n->leases.peer[i].seq = n->leases.peer[i].groups_taken = (uint32_t)start;
     n->lifecycle.active = true;
+    if (wal_doubt_until(n->wal) && node_has_peers(n))
+        node_log(n, LOG_LEVEL_WARN,
+                 "the machine stopped while this node ran, so its disk may have lost its last "
+                 "writes; for up to %u s, it elects no leader without the absent nodes",
+                 n->config.timing.power_cut_wait_ms / 1000);
     for (uint32_t i = 0; i < n->group_count && !n->lifecycle.dead; i++) group_start(n->group[i]);
 }
 

@@ -1,6 +1,7 @@
 /* Creates and frees the peers, and visits them periodically: to send the states of this node's
  * replicas, to dial them, and to disconnect those that are silent. */
 #include "node/cluster/transport.h"
+#include "node/replica/fork.h"
 #include "node/groups/repair.h"
 #include "node/cluster/relay.h"
 #include "node/cluster/sickness.h"
@@ -24,7 +25,8 @@ static void state_of(struct group *g, struct wire_state *s)
 {
     memset(s, 0, sizeof *s);
     s->group = g->id;
-    if (!g->px) return;
+    s->suspect = group_is_forked(g);
+    if (!g->px || s->suspect) return;
     s->replica = g->replica;
     s->chosen = group_durable_chosen(g);
     s->flushed = group_flushed(g);

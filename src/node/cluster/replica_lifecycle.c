@@ -9,6 +9,7 @@
  * merged away, and no replica of it is created from then on. Its tombstone is then erased, so a
  * disk keeps one tombstone per position. */
 #include "node/cluster/cluster.h"
+#include "node/replica/fork.h"
 #include "node/replica/log_hooks.h"
 #include "node/cluster/restored.h"
 #include "base/assert.h"
@@ -229,7 +230,9 @@ void replica_on_create(struct peer *p, struct bytes payload)
         w.replica <= g->replica)
         return;
     if (g->px) { /* an older replica, which must be dropped first */
-        if (config.next_replica >= g->config.next_replica) replica_drop(g); /* unsafe_recovery.c */
+        /* unsafe_recovery.c */
+        if (config.next_replica >= g->config.next_replica && !fork_outlasts(g, &config))
+            replica_drop(g);
         return;
     }
     /* The leader sends CREATE again, and the old log is durably gone by then. */
@@ -508,11 +511,11 @@ static void forget_superseded(struct group *g)
 
 void replica_lifecycle_tick(struct group *g)
 {
-    if (g->lifecycle.dropping || (g->px && ring_is_merged_away(&g->row)))
+    if (g->lifecycle.dropping || (g->px && !g->broken && ring_is_merged_away(&g->row)))
         group_mark_active(g); /* keep ticking, because progress depends on other groups */
     if (g->lifecycle.dropping)
         remove_replica(g);
-    else if (g->px && is_removed(g))
+    else if (g->px && !fork_outlasts(g, &g->row.config) && is_removed(g))
         replica_drop(g);
     else if (!g->px && !g->shard && group_is_superseded(g->node, g->id))
         forget_superseded(g);

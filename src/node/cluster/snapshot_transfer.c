@@ -26,6 +26,7 @@
  * The shard layer ingests the rows on the receiver (shard/snapshot.h). The receiver's
  * acceptor keeps voting meanwhile. A witness needs only the header. */
 #include "node/cluster/cluster.h"
+#include "node/replica/fork.h"
 #include "node/cluster/invariants.h"
 #include "node/core/pace.h"
 #include "node/core/rtt.h"
@@ -775,6 +776,7 @@ void transfer_on_begin(struct peer *p, struct bytes payload)
         n->stats.bad_frames++;
         return;
     }
+    if (group_is_forked(g) || fork_holds_slots(n, r.slot_lo, r.slot_hi)) return;
     /* The sender is a member that an unsafe recovery has given up. */
     if (g->shard && g->shard->recovered_ms > r.recovered_ms && r.applied > paxos_chosen(g->px))
         return;

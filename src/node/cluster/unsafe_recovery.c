@@ -12,6 +12,7 @@
  * entry, snapshot or removal from them. */
 #include "base/mem.h"
 #include "node/cluster/unsafe_recovery.h"
+#include "node/replica/fork.h"
 #include "node/cluster/cluster.h"
 #include "store/wal_scan.h"
 
@@ -110,6 +111,7 @@ int node_unsafe_recover(struct io *io, struct engine *e, const struct node_survi
         (struct paxos_member){.replica = s->replica, .node = id.node, .role = PAXOS_VOTER};
     paxos_config_encode(&alone, &config);
     int error = shard_recover(e, s->group, by, buf_bytes(&config), now_ms);
+    if (!error) error = fork_forget(io, s->group, s->replica);
     if (error || !id.rolled_back) return error;
     identity_forget_rejections(&id); /* the peers that detected the rollback are lost */
     return identity_save(io, &id);

@@ -219,5 +219,6 @@ bool node_stop(struct node *n)
     bool done = n->now > v->busy_at + QUIET_PERIOD_NS ||
                 n->now > v->since + FINISH_TIMEOUT_NS + node_txn_allowance(n);
     if (done) group_log_flush(n);
+    if (done) wal_note_clean_stop(n->wal);
     return done;
 }

@@ -1,7 +1,8 @@
 /* Detects replicas that have diverged. Each replica reports its applied position together with a
  * running checksum of the applied entries (shard/metadata.h). Replicas at the same position must
  * have the same checksum. A mismatch means a bug, faulty memory, or a replica that voted after
- * losing data. The diverged replica is rebuilt from a peer. */
+ * losing data. The diverged replica may then have the only copy of some writes, so it stops and
+ * keeps them (fork.h). */
 #include "node/replica/replica.h"
 
 /* Also works for a recent position that this replica has already passed. */
@@ -57,9 +58,8 @@ void consistency_check(struct group *g, struct group_peer *gp, const struct wire
     gp->checkpoint_checksum = s->checkpoint_checksum;
     compare(g, gp, gp->checkpoint_position, gp->checkpoint_checksum);
     compare(g, gp, s->applied, s->checksum);
-    if (gp->consistency != CONSISTENCY_DIFFERENT || !is_outlier(g)) return;
-    group_notify_checker(g, NODE_REPLICA_DIVERGED);
-    group_rebuild(g, "this replica's state checksum differs from the other replicas'");
+    if (gp->consistency == CONSISTENCY_DIFFERENT && is_outlier(g) && g->node->lifecycle.active)
+        group_step(g, &(struct paxos_event){.type = PAXOS_EV_FORKED});
 }
 
 void consistency_reset(struct group *g)

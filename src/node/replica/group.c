@@ -11,6 +11,7 @@
 #include "node/replica/backpressure.h"
 #include "node/replica/catch_up.h"
 #include "node/replica/disk_space.h"
+#include "node/replica/fork.h"
 #include "node/replica/receipts.h"
 #include "node/replica/thrifty.h"
 
@@ -292,6 +293,7 @@ void group_emit(void *ctx, const struct paxos_effect *fx)
             g->leadership.read_confirmed = fx->seq;
         node_mark_replies_ready(g->node);
         break;
+    case PAXOS_FX_FORKED: fork_on_halted(g); break;
     case PAXOS_FX_SERVE_FETCH: catch_up_serve(g, fx->to, fx->position); break;
     default: ASSERT(!"the effect has one of the types in paxos.h");
     }

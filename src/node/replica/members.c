@@ -132,7 +132,7 @@ bool group_leader_is_reachable(const struct group *g)
     uint16_t leader = group_leader_node(g);
     if (group_serves(g)) return true;
     if (leader == g->node->identity.node || !node_is_reachable(g->node, leader)) return false;
-    if (g->px) return paxos_leader(g->px) != 0;
+    if (g->px && !g->broken) return paxos_leader(g->px) != 0;
     const struct peer *p = node_peer(g->node, leader);
     return group_has_majority(g) || (p && map_get(&p->watch.leads, g->id));
 }

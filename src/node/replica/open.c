@@ -1,6 +1,7 @@
 /* Opens and closes a replica: its Paxos state machine, its shard, WAL replay at startup, and the
  * switch to an installed snapshot. */
 #include "node/replica/replica.h"
+#include "node/replica/fork.h"
 #include "node/replica/thrifty.h"
 #include "base/advice.h"
 #include "base/assert.h"
@@ -191,8 +192,10 @@ void group_start(struct group *g)
     group_mark_active(g);
     if (n->clock.trust == CLOCK_UNCONFIRMED && node_has_peers(n)) paxos_defer_campaign(g->px);
     paxos_start(g->px, io_now(n->io), io_random(n->io), 0, &(struct paxos_sink){group_emit, g});
+    if (io_now(n->io) < wal_doubt_until(n->wal)) paxos_doubt_log(g->px, wal_doubt_until(n->wal));
     g->retention.chosen_durable = paxos_chosen(g->px);
     group_config_changed(g);
+    fork_restore(g);
 }
 
 static void drop_effect(void *ctx, const struct paxos_effect *fx)
@@ -206,6 +209,7 @@ void group_stop(struct group *g)
 {
     struct node *n = g->node;
     if (g->leading) group_term_end(g);
+    if (group_is_forked(g)) g->broken = false;
     group_set_campaigning(g, false);
     if (g->px) paxos_deinit(g->px, &(struct paxos_sink){drop_effect, NULL});
     mem_free(g->px);

@@ -1,8 +1,8 @@
 /* Keeps a replica with unreliable data from leading, and replaces the state of a suspect one.
  *
  * A *damaged* replica lacks some ranges of keys, which its repair fetches (groups/repair.h). A
- * *suspect* replica has an intact log, but none of its state can be trusted: its checksum differs
- * from the other replicas', or it cannot apply a chosen merge. It requests a snapshot.
+ * *suspect* replica has an intact log, but none of its state can be trusted: it cannot apply a
+ * chosen merge, or its disk is too full for the log. It requests a snapshot.
  *
  * Both give up their leadership, and keep voting. While no other replica could lead, they keep
  * their data, serve the readable parts and log an error. Until a snapshot has begun, the rebuild

@@ -44,7 +44,8 @@ bool majority_is_connected(struct sim *s, struct node_set hosts)
     HOST_SET_FOR_EACH (i, &hosts) {
         const struct member *m = &s->member[i];
         if (!node_is_running(s, m) || !node_is_active(m->node) || m->stopping || m->damaged ||
-            (m->behind && !m->config.witness) || node_is_degraded(s, m))
+            (m->behind && !m->config.witness) || node_is_degraded(s, m) ||
+            m->node->now < wal_doubt_until(m->node->wal))
             return false;
         HOST_SET_FOR_EACH (j, &hosts)
             if (j != i && !link_is_healthy(s, i, j)) return false;

@@ -883,6 +883,7 @@ static const struct fault_kind kinds[FAULTS] = {
     [FAULT_LOAD] = {"load", FAMILY_LAYOUT, 700000, 2000, 3, inject_load},
     [FAULT_SPACE_SHORTAGE] = {"space-shortage", FAMILY_LAYOUT, 700000, 1500, 3,
                               inject_space_shortage},
+    [FAULT_WRITE_CACHE] = {"write-cache", FAMILY_DISK, 300000, 3000, 3, inject_lost_write_cache},
 };
 
 static void inject(struct nemesis *n, enum fault f)

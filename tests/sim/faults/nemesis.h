@@ -64,6 +64,7 @@ enum fault {
     FAULT_MISSING_VOLUME,
     FAULT_LOAD,
     FAULT_SPACE_SHORTAGE,
+    FAULT_WRITE_CACHE,
     FAULTS,
 };
 
@@ -200,6 +201,7 @@ void inject_last_copy(struct nemesis *n);
 /* ---- Copies of machines, and boots without a volume (copies.c) ---- */
 void inject_clone(struct nemesis *n);
 void inject_twin(struct nemesis *n);
+void inject_lost_write_cache(struct nemesis *n); /* write_cache.c */
 void inject_missing_volume(struct nemesis *n);
 /* Call it when the program on a host after that of the clients has exited by itself. */
 void copies_on_exit(struct nemesis *n, uint32_t host);

@@ -230,9 +230,9 @@ static void file_mark_acked(struct host *h, struct disk_file *f, uint64_t offset
     uint64_t order = ++h->disk_order;
     for (uint64_t b = offset / IO_BLOCK; b <= (offset + size - 1) / IO_BLOCK; b++)
         f->acked_order[b] = order;
-    /* The extensions' files are written at any time, so they prove nothing about the WAL's end. */
+    /* These files are written at any time, so they prove nothing about the WAL's end. */
     if (request_order > h->covered_to && strcmp(f->name, "history") != 0 &&
-        !bytes_starts_with(bytes_str(f->name), "oidc"))
+        strcmp(f->name, "wal-end") != 0 && !bytes_starts_with(bytes_str(f->name), "oidc"))
         h->covered_to = request_order;
 }
 

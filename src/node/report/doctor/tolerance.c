@@ -1,6 +1,7 @@
 /* The check of fault tolerance: whether all groups serve, and how many more failures they survive.
  * It also reports the full and slow disks of which the nodes inform each other. */
 #include "node/report/doctor/doctor.h"
+#include "node/replica/fork.h"
 #include "node/groups/repair.h"
 #include "node/cluster/address.h"
 #include "base/quantity.h"
@@ -94,6 +95,11 @@ static void tally_group(struct group *g, struct tally *t)
             node_set_add(&voters, g->config.member[i].node);
     int count = node_set_count(voters);
     int spare = node_set_count(node_set_common(voters, t->voting)) - (count / 2 + 1);
+    for (int i = 0; i < g->config.count; i++) {
+        uint16_t id = g->config.member[i].node;
+        spare -=
+            node_set_has(node_set_common(voters, t->voting), id) && group_member_is_forked(g, id);
+    }
     bool serves = availability_leader(g) && spare >= 0 && !verdict_has_stalled_majority(g);
     if (!serves) t->involved = node_set_union(t->involved, voters);
     t->groups++;
@@ -250,7 +256,7 @@ static void check_own_replicas(struct diagnosis *d)
     for (uint32_t i = 0; i < d->node->group_count; i++) {
         const struct group *g = d->node->group[i];
         if (repair_lost(g)) range_set_add_all(&lost, repair_lost(g));
-        count += g->px && !repair_lacks_only_lost(g) &&
+        count += g->px && !repair_lacks_only_lost(g) && !group_is_forked(g) &&
                  (g->rebuild.suspect || (!g->shard && paxos_is_voter(g->px)));
     }
     shard_put_slots(&lost, &slots);
@@ -262,6 +268,20 @@ static void check_own_replicas(struct diagnosis *d)
     if (count)
         doctor_add(d, FINDING_REBUILDING, SEVERITY_WARNING, d->self,
                    "%u replicas are damaged or incomplete, and are being rebuilt", count);
+}
+
+static void check_forks(struct diagnosis *d)
+{
+    uint32_t count = 0;
+    const struct group *last = NULL;
+    for (uint32_t i = 0; i < d->node->group_count; i++)
+        if (group_is_forked(d->node->group[i])) count++, last = d->node->group[i];
+    if (!last) return;
+    doctor_add(d, FINDING_WRITES_LOST, SEVERITY_CRITICAL, d->self,
+               "the node has acknowledged writes that the cluster has lost, so it has stopped its "
+               "replicas of %u %s",
+               count, count == 1 ? "group" : "groups");
+    doctor_detail(d, "group %u has the slots %u-%u", last->id, last->slot_lo, last->slot_hi - 1u);
 }
 
 /* ---- the cluster ---- */
@@ -293,6 +313,7 @@ static void check_cluster(struct diagnosis *d)
     NODE_FOR_EACH (n, id)
         if (node_is_member(n, id)) check_node(d, &t, id);
     check_own_replicas(d);
+    check_forks(d);
     if (!t.leaderless) check_zones(d);
     if (n->cluster.health.pauses.patience_ms)
         doctor_add(d, FINDING_MOST_NODES_STARVED, SEVERITY_WARNING, 0,

@@ -1,0 +1,31 @@
+/* A *forked* replica has applied entries that are not in its group's history (P23 in
+ * docs/internals/paxos.md), so it may have the only copy of acknowledged writes. It neither votes
+ * nor serves, its peers see no replica here, and nothing overwrites or removes its rows. An empty
+ * file keeps it so across restarts, until the operator replaces the data directory. */
+#ifndef SYNOD_NODE_REPLICA_FORK_H
+#define SYNOD_NODE_REPLICA_FORK_H
+
+#include "node/replica/replica.h"
+
+[[nodiscard]] static inline bool group_is_forked(const struct group *g)
+{
+    return g->broken && g->px && paxos_is_forked(g->px);
+}
+
+/* Likewise for any member, as far as this node knows. */
+[[nodiscard]] bool group_member_is_forked(struct group *g, uint16_t node);
+
+/* Handles PAXOS_FX_FORKED. */
+void fork_on_halted(struct group *g);
+/* Halts a replica that has just started, if it was forked before. */
+void fork_restore(struct group *g);
+/* Returns true if a forked replica on this node has any of the slots [lo, hi). */
+[[nodiscard]] bool fork_holds_slots(const struct node *n, uint16_t lo, uint16_t hi);
+/* Returns true if the replica must stay although the group now has these members. Only the operator
+ * gives it up, by an unsafe recovery from another replica. */
+[[nodiscard]] bool fork_outlasts(const struct group *g, const struct paxos_config *members);
+/* For an unsafe recovery from this replica, whose history then becomes the group's. Returns 0 or a
+ * negative errno. */
+[[nodiscard]] int fork_forget(struct io *io, uint32_t group, uint16_t replica);
+
+#endif

@@ -1,0 +1,188 @@
+/* A disk that loses its last writes in a power cut (docs/internals/paxos.md, P22 and P23). */
+#include "remedy.h"
+
+#include "base/array.h"
+#include "node/groups/groups.h"
+#include "node/replica/fork.h"
+
+#define OK "+OK\r\n"
+
+enum { FORGETS, HOLDS, LAGS };
+enum { WAIT_MS = 30'000, ORDERS = 40 };
+
+static struct group *replica_on(struct cluster *c, uint32_t node)
+{
+    return group_find(c->member[node].node, 0);
+}
+
+static void start(struct cluster *c)
+{
+    cluster_prepare(c, 3, 1, 3);
+    for (uint32_t i = 0; i < 3; i++) {
+        c->member[i].config.boot_id = 1;
+        cluster_start(c, i);
+    }
+    cluster_settle(c);
+}
+
+static void cut_power(struct cluster *c, uint32_t node)
+{
+    cluster_kill(c, node);
+    c->member[node].config.boot_id++;
+}
+
+static void write_keys(struct cluster *c, uint32_t node, const char *prefix, int count)
+{
+    struct client *k = client_open(c, node);
+    for (int i = 0; i < count; i++) {
+        client_sendf(k, "SET %s%d v", prefix, i);
+        client_expect(k, OK);
+    }
+    client_close(k);
+}
+
+/* Afterwards all nodes are down, and only HOLDS has the acknowledged orders. */
+static void lose_orders(struct cluster *c)
+{
+    write_keys(c, FORGETS, "old", 3);
+    cluster_run(c, 1000);
+    cluster_kill(c, LAGS);
+    cluster_run(c, 2000);
+    cluster_copy_disk(c, FORGETS);
+    write_keys(c, FORGETS, "order", ORDERS);
+    cluster_run(c, 500);
+    cut_power(c, FORGETS);
+    cut_power(c, HOLDS);
+    cluster_restore_disk(c, FORGETS);
+}
+
+/* The other two nodes give up waiting, and make `writes` writes before HOLDS returns. */
+static void fork_history(struct cluster *c, int writes)
+{
+    lose_orders(c);
+    cluster_start(c, FORGETS);
+    cluster_start(c, LAGS);
+    cluster_run(c, WAIT_MS + 2000);
+    write_keys(c, LAGS, "new", writes);
+    cluster_start(c, HOLDS);
+    cluster_run(c, 3000);
+}
+
+static void expect_orders_kept(struct cluster *c)
+{
+    const struct group *g = replica_on(c, HOLDS);
+    assert_true(group_is_forked(g));
+    assert_int_equal(g->shard->keys, 3 + ORDERS);
+    assert_int_equal(c->member[HOLDS].installs, 0);
+    assert_false(group_is_forked(replica_on(c, FORGETS)) || group_is_forked(replica_on(c, LAGS)));
+}
+
+TEST(after_a_power_cut_a_node_waits_for_the_voter_that_has_its_lost_writes)
+{
+    struct cluster c;
+    start(&c);
+    lose_orders(&c);
+    cluster_start(&c, FORGETS);
+    cluster_start(&c, LAGS);
+    cluster_run(&c, WAIT_MS / 3);
+    cluster_kill(&c, FORGETS); /* a restart must not end the wait */
+    cluster_start(&c, FORGETS);
+    cluster_run(&c, WAIT_MS - 5000);
+    assert_int_equal(cluster_leader(&c, 0), UINT32_MAX);
+    cluster_start(&c, HOLDS);
+    cluster_run(&c, 3000);
+    for (uint32_t i = 0; i < 3; i++)
+        client_check(client_open(&c, i), "EXISTS order0 order39", ":2\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(a_node_that_has_caught_up_after_a_power_cut_does_not_delay_a_failover)
+{
+    for (int is_leader = 0; is_leader < 2; is_leader++) {
+        struct cluster c;
+        start(&c);
+        uint32_t node = is_leader ? cluster_leader(&c, 0) : cluster_other(&c, 0);
+        cut_power(&c, node);
+        cluster_run(&c, 1500);
+        assert_int_not_equal(cluster_leader(&c, 0), UINT32_MAX);
+        cluster_start(&c, node);
+        cluster_run(&c, 2000);
+        cluster_kill(&c, cluster_leader(&c, 0));
+        cluster_run(&c, 1500);
+        assert_int_not_equal(cluster_leader(&c, 0), UINT32_MAX);
+        cluster_deinit(&c);
+    }
+}
+
+TEST(a_crash_of_the_process_alone_causes_no_wait)
+{
+    struct cluster c;
+    start(&c);
+    for (uint32_t i = 0; i < 3; i++) cluster_kill(&c, i);
+    cluster_start(&c, 0);
+    cluster_start(&c, 1);
+    cluster_run(&c, 4000);
+    assert_int_not_equal(cluster_leader(&c, 0), UINT32_MAX);
+    cluster_deinit(&c);
+}
+
+/* The group's new history is empty, shorter than the lost one, as long, or longer. */
+TEST(a_replica_with_writes_that_the_group_has_lost_stops_and_keeps_them)
+{
+    static const int writes[] = {0, 1, ORDERS - 1, 3 * ORDERS};
+    for (size_t i = 0; i < COUNT_OF(writes); i++) {
+        struct cluster c;
+        start(&c);
+        fork_history(&c, writes[i]);
+        expect_orders_kept(&c);
+        for (uint32_t node = 0; node < 3; node++) {
+            struct client *k = client_open(&c, node);
+            client_check(k, "SET fresh 1", OK);
+            client_check(k, "EXISTS fresh old0 order0", ":2\r\n");
+            client_check(k, "READONLY", OK);
+            client_check(k, "EXISTS order0", ":0\r\n");
+        }
+        cluster_deinit(&c);
+    }
+}
+
+TEST(a_forked_replica_outlasts_a_restart_a_split_and_its_replacement, CI)
+{
+    struct cluster c;
+    start(&c);
+    fork_history(&c, 1);
+    cluster_kill(&c, HOLDS);
+    cluster_isolate(&c, HOLDS, true);
+    cluster_start(&c, HOLDS);
+    cluster_run(&c, 1000);
+    expect_orders_kept(&c);
+    cluster_isolate(&c, HOLDS, false);
+    cluster_join(&c, 3, LAGS);
+    cluster_run(&c, 3000);
+    struct client *k = client_open(&c, LAGS);
+    SCOPED_BUF reply = {};
+    client_sendf(k, "SYNOD GROUP SPLIT 0");
+    assert_int_not_equal(client_reply(k, &reply).data[0], '-');
+    cluster_run(&c, 5000);
+    client_sendf(k, "SYNOD NODE DRAIN %d", HOLDS + 1);
+    assert_int_not_equal(client_reply(k, &reply).data[0], '-');
+    cluster_run(&c, 30'000);
+    assert_true(paxos_config_member(&replica_on(&c, LAGS)->config, HOLDS + 1) < 0);
+    expect_orders_kept(&c);
+    write_keys(&c, HOLDS, "later", 20);
+    cluster_deinit(&c);
+}
+
+REMEDY(WRITES_LOST, a_node_with_lost_writes_is_reported_until_its_directory_is_replaced, CI)
+{
+    remedy_start(r, 3);
+    fork_history(r->c, 1);
+    remedy_call(r, "SYNOD STATUS");
+    assert_non_null(strstr((const char *)r->reply.data, "degraded"));
+    r->at = HOLDS;
+    remedy_await(r, 30);
+    remedy_follow(r, "start the node with an empty one");
+    cluster_kill(r->c, HOLDS);
+    cluster_wipe(r->c, HOLDS);
+    cluster_start(r->c, HOLDS);
+}
