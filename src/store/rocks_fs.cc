@@ -51,6 +51,15 @@ bool has_errno(const rocksdb::Status &s, int error)
     return s.getState() && strstr(s.getState(), strerror(error));
 }
 
+/* A full quota is a full disk, but RocksDB takes only ENOSPC for one. */
+IOStatus with_quota_as_space(const IOStatus &s)
+{
+    if (s.ok() || !has_errno(s, EDQUOT)) return s;
+    IOStatus full = IOStatus::NoSpace(s.getState());
+    full.SetRetryable(true);
+    return full;
+}
+
 /* Returns the errno if the process or the machine lacks descriptors or memory, and otherwise 0. */
 int shortage_of(const IOStatus &s)
 {
@@ -180,6 +189,7 @@ class Guard : public rocksdb::FileSystemWrapper
         IOStatus s =
             kind == ROCKS_FS_CREATE ? patiently(kind, file, call) : injected_fault(kind, file);
         if (s.ok() && kind != ROCKS_FS_CREATE) s = call();
+        s = with_quota_as_space(s);
         return s.ok() || s.IsNotSupported() || is_harmless(file, s) ? s : stop(file, s);
     }
 
@@ -188,7 +198,7 @@ class Guard : public rocksdb::FileSystemWrapper
     template <class Call> IOStatus with_reserve(uint64_t bytes, Call call)
     {
         for (;;) {
-            IOStatus s = call();
+            IOStatus s = with_quota_as_space(call());
             uint64_t left = s.IsNoSpace() ? file_bytes(reserve) : 0;
             uint64_t step = bytes + RESERVE_STEP_BYTES;
             if (!left || truncate(reserve.c_str(), (off_t)(left > step ? left - step : 0)) != 0)
@@ -755,7 +765,7 @@ void rocks_fs_remove_sst(struct rocks_fs *fs, uint64_t file)
 static int errno_of(const rocksdb::Status &s)
 {
     if (s.ok()) return 0;
-    return s.IsNoSpace() ? -ENOSPC : s.IsCorruption() ? -EBADMSG : -EIO;
+    return s.IsNoSpace() || has_errno(s, EDQUOT) ? -ENOSPC : s.IsCorruption() ? -EBADMSG : -EIO;
 }
 
 int rocks_fs_write_file(struct rocks_fs *fs, const char *file, const void *data, size_t size)

@@ -205,6 +205,11 @@ TEST(on_a_full_disk_the_process_is_not_aborted, VERIFY)
     assert_true(fail_each(ROCKS_FS_WRITE | ROCKS_FS_SYNC, "MANIFEST", 0, ENOSPC) > 0);
 }
 
+TEST(a_full_quota_is_a_full_disk, VERIFY)
+{
+    assert_int_equal(fail_each(ROCKS_FS_WRITE | ROCKS_FS_SYNC, ".sst", 0, EDQUOT), 0);
+}
+
 TEST(a_lasting_lack_of_descriptors_is_never_reported_as_damage)
 {
     char dir[64], error[512];
