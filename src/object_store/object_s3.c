@@ -22,6 +22,7 @@
 enum {
     RETRY_DEFAULT_MS = 5000,
     RETRY_FIRST_CONTACT_MS = 1000, /* until the first reply, the endpoint may simply be wrong */
+    REPORT_INTERVAL_MS = 10000,
     BACKOFF_FIRST_MS = 50,
     BACKOFF_MAX_MS = 1600,
     STALL_TIMEOUT_DEFAULT_S = 15,
@@ -46,7 +47,9 @@ struct s3_store {
     char prefix[OBJECT_NAME_MAX + 1];  /* "", or ends with '/' */
     char location[BUCKET_SIZE + OBJECT_NAME_MAX + 8];
     uint32_t retry_ms;
-    atomic_bool has_replied;
+    void (*report_retry)(const char *error);
+    _Atomic uint64_t reported_at;
+    atomic_bool has_replied, has_given_up;
     atomic_bool honours_if_absent;
 };
 
@@ -165,6 +168,22 @@ static enum http_outcome attempt(struct s3_store *s, struct exchange *x, struct 
     return HTTP_TRANSIENT;
 }
 
+/* Returns true if a request that has failed since `failed_at` may be tried again. */
+static bool may_retry(struct s3_store *s, uint64_t failed_at, const struct object_error *error)
+{
+    uint64_t now = monotonic_ns(), failing_ms = (now - failed_at) / 1000000;
+    bool may = failing_ms <= (s->has_replied ? s->retry_ms : RETRY_FIRST_CONTACT_MS);
+    if (!s->report_retry) return may;
+    if (!may) s->has_given_up = true;
+    if (s->has_given_up) return false;
+    uint64_t reported_at = s->reported_at;
+    if (failing_ms > RETRY_FIRST_CONTACT_MS &&
+        now > reported_at + REPORT_INTERVAL_MS * 1000000ull &&
+        atomic_compare_exchange_strong(&s->reported_at, &reported_at, now))
+        s->report_retry(error->text);
+    return true;
+}
+
 /* Sends the request for the object `name`, or for the bucket if that is NULL, and retries transient
  * errors. Returns OBJECT_DONE if there is a reply for the caller to interpret. */
 static enum object_status send_request(struct s3_store *s, const char *name, struct exchange *x,
@@ -184,8 +203,7 @@ static enum object_status send_request(struct s3_store *s, const char *name, str
     /* The time counts from the first failure, so that a timeout is also retried. */
     uint64_t failed_at = monotonic_ns();
     for (uint64_t pause_ms = BACKOFF_FIRST_MS; outcome == HTTP_TRANSIENT;) {
-        uint64_t limit_ms = atomic_load(&s->has_replied) ? s->retry_ms : RETRY_FIRST_CONTACT_MS;
-        if (monotonic_ns() - failed_at > limit_ms * 1000000) break;
+        if (!may_retry(s, failed_at, error)) break;
         back_off(s, pause_ms);
         if (pause_ms < BACKOFF_MAX_MS) pause_ms *= 2;
         outcome = attempt(s, x, error);
@@ -491,6 +509,7 @@ struct object_store *object_s3_open(const struct target_options *o, struct objec
     s->store.ops = &ops;
     s->store.location = s->location;
     s->retry_ms = o->retry_ms ? o->retry_ms : RETRY_DEFAULT_MS;
+    s->report_retry = o->report_retry;
     const char *ca_file = s3_variable(o->s3_profile, "AWS_CA_BUNDLE", NULL);
     s->ca_file = ca_file ? mem_strdup(ca_file) : NULL;
     uint32_t stall_s = o->stall_timeout_s ? o->stall_timeout_s : STALL_TIMEOUT_DEFAULT_S;

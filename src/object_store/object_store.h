@@ -12,8 +12,8 @@
  * may have taken effect, or may still take effect later.
  *
  * Every function sets *error unless it returns OBJECT_DONE. The text names the operation, the
- * object and the cause, and never contains a credential. A store retries transient errors for a few
- * seconds before it returns OBJECT_FAILED.
+ * object and the cause, and never contains a credential. A store retries transient errors for a
+ * while (object_store/target.h) before it returns OBJECT_FAILED.
  *
  * Threading: the calls block, so a node makes them on pool threads. Any number of threads may use
  * one store at the same time. */

@@ -24,6 +24,10 @@ struct target_options {
     const char *s3_region; /* NULL: AWS_REGION, AWS_DEFAULT_REGION, or us-east-1 */
     /* If it is not NULL, the name of every variable that the store reads begins with it and "_". */
     const char *s3_profile;
+    /* S3, for a command with a long `retry_ms`: any thread calls it with the error of a request
+     * that is being retried, at most every 10 s. Once one call has given up, no other one retries,
+     * because the command is about to fail. */
+    void (*report_retry)(const char *error);
 };
 
 /* Returns the store, or NULL with *error set if the options or the AWS variables are invalid or

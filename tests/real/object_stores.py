@@ -9,6 +9,7 @@ import http.server
 import json
 import os
 import pathlib
+import re
 import signal
 import ssl
 import subprocess
@@ -177,6 +178,14 @@ def transient_errors_and_truncated_replies_are_retried(env):
     expect(last.path == "/bucket/p/a/1" and last.headers["x-amz-security-token"] == TOKEN, last.path, last.headers)
     expect("x-amz-security-token" in last.headers["authorization"], "the session token is not signed")
     ScriptedServer(env, s3_error(500, "InternalError")).store(retry_ms=1).expect_failure("put a/1 x", "InternalError")
+
+
+@scenario(needs_server=False)
+def a_command_outlasts_more_throttling_than_a_node_and_reports_it(env):
+    """Twelve pauses take over 6 s."""
+    server = ScriptedServer(env, *[s3_error(503, "SlowDown")] * 13, page([]))
+    done = run([env.synod, "backup", "list", "--from", "s3://bucket/p"], env={**NO_AWS, **server.variables})
+    expect("has no backups" in done.stderr and re.search("retrying for up to .*SlowDown", done.stderr), done.stderr)
 
 
 @scenario(needs_server=False)

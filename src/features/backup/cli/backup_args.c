@@ -13,7 +13,9 @@
 
 /* A day has 86,400 indexes. At 20 ms per request, reading them takes about a minute. */
 #define PARALLEL_READS 32
-#define DIGITS         "0123456789"
+/* Amazon S3 may throttle for minutes while it adapts to a higher rate of requests. */
+#define RETRY_MINUTES 10
+#define DIGITS        "0123456789"
 #define TIME_FORMS                                                                                 \
     "a time with a zone such as 2026-03-01T14:30:00Z, a Unix time, or a duration such as '10m "    \
     "ago'"
@@ -256,8 +258,17 @@ void backup_warn_of_damage(const struct replay_result *result, int64_t wanted_ms
                 result->damage);
 }
 
+static void report_retry(const char *error)
+{
+    fprintf(stderr, "warning: retrying for up to %d minutes: %s\n", RETRY_MINUTES, error);
+}
+
 struct target_options backup_args_target(const struct backup_args *args)
 {
-    return (struct target_options){args->from, args->s3_endpoint, .s3_region = args->s3_region,
-                                   .s3_profile = args->s3_profile};
+    return (struct target_options){args->from,
+                                   args->s3_endpoint,
+                                   .s3_region = args->s3_region,
+                                   .s3_profile = args->s3_profile,
+                                   .retry_ms = RETRY_MINUTES * 60000,
+                                   .report_retry = report_retry};
 }
