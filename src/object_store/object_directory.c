@@ -249,7 +249,8 @@ struct batch {
     char last[OBJECT_NAME_MAX];  /* the greatest name of the previous batch */
     char *names[2 * LIST_BATCH]; /* full names; a folder's name ends with '/' */
     size_t count;
-    bool more; /* greater names were dropped */
+    bool more;                     /* greater names were dropped */
+    char dropped[OBJECT_NAME_MAX]; /* the least of them, while `more` is set */
 };
 
 static int compare_names(const void *a, const void *b)
@@ -260,6 +261,7 @@ static int compare_names(const void *a, const void *b)
 static void batch_trim(struct batch *b, size_t count_max)
 {
     qsort(b->names, b->count, sizeof *b->names, compare_names);
+    if (b->count > count_max) strcpy(b->dropped, b->names[count_max]);
     for (; b->count > count_max; b->more = true) mem_free(b->names[--b->count]);
 }
 
@@ -267,6 +269,10 @@ static void batch_add(struct batch *b, DIR *dir, const struct dirent *e)
 {
     char name[OBJECT_NAME_MAX + sizeof e->d_name + 1];
     struct stat st;
+    const char *after = b->listing->after;
+    /* Most names of a large folder end here. With `after`, no subfolder is reported. */
+    if (b->more && strcmp(e->d_name, b->dropped + b->folder_size) >= 0) return;
+    if (after && strcmp(e->d_name, after + b->folder_size) <= 0) return;
     snprintf(name, sizeof name, "%.*s%s", b->folder_size, b->listing->prefix, e->d_name);
     if (strlen(name) >= OBJECT_NAME_MAX || !object_name_is_valid(name)) return;
     if (e->d_type == DT_DIR ||
@@ -318,6 +324,17 @@ static int list_folder(struct directory_store *d, int folder, int folder_size,
     return status;
 }
 
+static int list_one(int root, const struct object_listing *listing)
+{
+    struct stat st;
+    int status = checked(fstatat(root, listing->prefix, &st, 0));
+    if (status == 0 && S_ISREG(st.st_mode))
+        (void)listing->each(listing->ctx,
+                            &(struct object_entry){listing->prefix, (uint64_t)st.st_size});
+    close(root);
+    return status == -ENOENT ? 0 : status;
+}
+
 static enum object_status directory_list(struct object_store *store,
                                          const struct object_listing *listing,
                                          struct object_error *error)
@@ -328,6 +345,7 @@ static enum object_status directory_list(struct object_store *store,
     (void)go_up(path);
     int root = open_root(d);
     if (root < 0) return result_of(root, error);
+    if (listing->is_one) return result_of(list_one(root, listing), error);
     int folder = open_folder(root, path);
     close(root);
     if (folder < 0) return folder == -ENOENT ? OBJECT_DONE : result_of(folder, error);

@@ -58,6 +58,9 @@ struct object_listing {
     /* Returns false to end the listing early. It may call the store. */
     bool (*each)(void *ctx, const struct object_entry *entry);
     void *ctx;
+    /* `prefix` is the whole name of an object, and no other name begins with it. A directory can
+     * then answer without being read. */
+    bool is_one;
 };
 
 struct object_store;

@@ -155,6 +155,21 @@ STORE_TEST(a_missing_object_is_named_in_the_error)
     EXPECT_STATUS(get("b/c/1", 0), OBJECT_NOT_FOUND);
 }
 
+STORE_TEST(a_listing_of_one_name_has_that_object_or_nothing)
+{
+    static const char *const cases[][2] = {{"a/1", "a/1:3 "}, {"a/2", ""}, {"b/1", ""}};
+    put("a/1", "one");
+    put("a/3", "three");
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct listed l = {0};
+        struct object_listing listing = {cases[i][0], .each = note_entry, .ctx = &l,
+                                         .is_one = true};
+        EXPECT_STATUS(object_store_list(f.store, &listing, &f.error), OBJECT_DONE);
+        EXPECT_BYTES(buf_bytes(&l.objects), cases[i][1]);
+        buf_deinit(&l.objects);
+    }
+}
+
 STORE_TEST(a_get_stops_at_the_size_limit)
 {
     put("a", "12345");

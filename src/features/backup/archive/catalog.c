@@ -313,6 +313,18 @@ static enum archive_result check_tickets(const struct catalog *c, struct object_
                                           : result;
 }
 
+enum archive_result archive_find_highest(const struct archive *archive, uint64_t next,
+                                         uint64_t *highest, struct object_error *error)
+{
+    struct highest index = {next + JUMP_MAX}, data = index;
+    enum archive_result result =
+        archive_list(archive, FOLDER_INDEX, next + 1, note_highest, &index, error);
+    if (result == ARCHIVE_OK)
+        result = archive_list(archive, FOLDER_DATA, next + 1, note_highest, &data, error);
+    *highest = u64_max(index.number, data.number);
+    return result;
+}
+
 enum archive_result catalog_check_end(const struct catalog *c, struct object_error *error)
 {
     static const char *const folders[] = {FOLDER_INDEX, FOLDER_DATA};
@@ -648,7 +660,7 @@ static bool sweep_object(void *ctx, uint64_t number, const struct object_entry *
 {
     struct sweep *s = ctx;
     if (number >= s->below) return false;
-    if (s->objects_left == 0) {
+    if (s->objects_left == 0 || s->totals->is_cancelled) {
         s->result = ARCHIVE_OK;
     } else if (object_store_delete(s->archive->store, entry->name, &s->error) != OBJECT_DONE) {
         s->result = ARCHIVE_FAILED;

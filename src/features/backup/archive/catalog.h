@@ -115,6 +115,11 @@ enum archive_result catalog_check_newest(const struct catalog *c, struct object_
  * end past that object. */
 enum archive_result catalog_check_end(const struct catalog *c, struct object_error *error);
 
+/* Sets *highest to the highest number above `next` of any index or data object, or to 0. Unlike
+ * catalog_check_end, it may run beside appends. Both read the whole folders of a directory. */
+enum archive_result archive_find_highest(const struct archive *archive, uint64_t next,
+                                         uint64_t *highest, struct object_error *error);
+
 /* ---- appending ---- */
 
 /* Makes the caller the coordinator, so that the appends of earlier ones return ARCHIVE_FENCED.
@@ -183,8 +188,13 @@ struct archive_floor {
 };
 struct archive_floor catalog_floor(const struct catalog *c);
 
+/* The objects that one call of archive_sweep should delete, because each call reads the whole
+ * folders of a directory. */
+#define SWEEP_STEP_OBJECTS 16000
+
 struct sweep_totals {
     uint64_t objects, bytes;
+    atomic_bool is_cancelled; /* Another thread may set it, to end the call with ARCHIVE_OK. */
 };
 /* Deletes at most `objects_max` objects below the floor, and adds them to *totals. Returns
  * ARCHIVE_END if none are left, and ARCHIVE_OK if there may be more. It may be interrupted, and may

@@ -15,7 +15,6 @@ enum archive_result scrub_find_start(const struct archive *a, uint64_t first_ind
     return result;
 }
 
-/* An object's name is the first of the names that begin with it. */
 static bool note_size(void *ctx, const struct object_entry *entry)
 {
     *(uint64_t *)ctx = entry->size;
@@ -28,7 +27,8 @@ static enum archive_result look_up(const struct archive *a, const struct data_ob
     char name[OBJECT_NAME_MAX];
     uint64_t size = 0;
     data_object_name(a->cluster, o, name);
-    struct object_listing listing = {.prefix = name, .each = note_size, .ctx = &size};
+    struct object_listing listing = {
+        .prefix = name, .each = note_size, .ctx = &size, .is_one = true};
     if (object_store_list(a->store, &listing, error) != OBJECT_DONE) return ARCHIVE_FAILED;
     if (size == o->size) return ARCHIVE_OK;
     return archive_damaged(error, name, size ? "was altered: its size is wrong" : "is missing");

@@ -9,8 +9,6 @@
 
 #include <inttypes.h>
 
-#define SWEEP_STEP_OBJECTS 1000 /* Each step lists the folders again. */
-
 /* Prints the full backups that the retention does not keep, and returns their size with the log. */
 static uint64_t show_expired(const struct catalog *c, struct retention retention, bool dry_run)
 {

@@ -20,10 +20,12 @@
  * after a failure. */
 #define ORDER_INTERVALS_MAX 5
 #define AVOID_INTERVALS     10
-#define SKEW_INTERVALS      10   /* see coordinator_is_future */
-#define SLOW_INTERVALS      10   /* the age of the last restore point that is reported */
-#define SURVEY_INTERVALS    10   /* between two looks for objects that others have added */
-#define SWEEP_OBJECTS_MAX   1000 /* per job */
+#define SKEW_INTERVALS      10 /* see coordinator_is_future */
+#define SLOW_INTERVALS      10 /* the age of the last restore point that is reported */
+#define SURVEY_INTERVALS    10 /* between two looks for objects that others have added */
+/* The pause after a search for stray objects, as a multiple of its duration, and at most. */
+#define STRAY_PAUSE_FACTOR 200
+#define STRAY_PAUSE_MAX    (3600000 * MS)
 /* After this many rounds without a write, only every IDLE_ROUNDS_PER_INDEX-th round appends. */
 #define IDLE_ROUNDS_MIN       60
 #define IDLE_ROUNDS_PER_INDEX 4 /* the lag of a standby stays below 5 intervals */
@@ -370,7 +372,7 @@ static enum archive_result survey(struct index_job *j)
     enum archive_result result = dispute_check(&j->archive, &j->error);
     if (result == ARCHIVE_FAILED) return result;
     j->disputed = result == ARCHIVE_REFUSED;
-    return catalog_check_end(j->catalog, &j->error);
+    return j->checks_end ? catalog_check_end(j->catalog, &j->error) : ARCHIVE_OK;
 }
 
 static enum archive_result run_task(struct index_job *j)
@@ -460,8 +462,11 @@ static void start_index_job(struct backup_coordinator *c, enum index_task task)
     j->clock_set_at_ms = n->clock.set_at_ms;
     if (j->begin_full && c->requested_ms > j->now_ms) j->now_ms = c->requested_ms;
     if (task != INDEX_APPEND) j->prune = false;
-    j->surveys = task == INDEX_APPEND &&
-                 (j->prune || n->now >= c->surveyed_at + backup_patience(n, SURVEY_INTERVALS));
+    j->checks_end = c->stray.found > c->view.status.last_index + 1;
+    c->stray.found = 0;
+    j->surveys =
+        task == INDEX_APPEND && (j->prune || j->checks_end ||
+                                 n->now >= c->surveyed_at + backup_patience(n, SURVEY_INTERVALS));
     if (j->surveys) c->surveyed_at = n->now;
     j->work =
         (struct io_work){.run = run_index_job, .done = on_index_job_done, .ctx = c, .remote = true};
@@ -624,8 +629,7 @@ static void append(struct backup_coordinator *c)
 static void run_sweep(void *ctx) /* on a pool thread */
 {
     struct sweep_job *j = &((struct backup_coordinator *)ctx)->sweep;
-    struct sweep_totals totals = {0};
-    j->result = archive_sweep(&j->archive, j->floor, SWEEP_OBJECTS_MAX, &totals, &j->error);
+    j->result = archive_sweep(&j->archive, j->floor, SWEEP_STEP_OBJECTS, &j->totals, &j->error);
 }
 
 static void on_swept(void *ctx)
@@ -665,6 +669,44 @@ struct archive_tickets backup_archive_tickets(struct node *n)
     bool is_swept = !c->sweep.running && c->sweep.result == ARCHIVE_END;
     return (struct archive_tickets){c->view.status.ticket + 2,
                                     is_swept ? c->sweep.floor.ticket : 0};
+}
+
+/* ---- stray objects ---- */
+
+static void run_stray_search(void *ctx) /* on a pool thread */
+{
+    struct stray_job *j = &((struct backup_coordinator *)ctx)->stray;
+    j->result = archive_find_highest(&j->archive, j->next, &j->highest, &(struct object_error){0});
+}
+
+/* The appends report a target that fails. */
+static void on_stray_search_done(void *ctx)
+{
+    struct backup_coordinator *c = ctx;
+    struct stray_job *j = &c->stray;
+    struct node *n = c->backup->node;
+    node_begin_event(n);
+    node_schedule_tick(n, 0);
+    uint64_t cost = j->result == ARCHIVE_OK ? n->now - j->began_at : 0;
+    j->running = false;
+    j->found = j->highest;
+    j->due_at = n->now + u64_max(backup_patience(n, SURVEY_INTERVALS),
+                                 u64_min(STRAY_PAUSE_FACTOR * cost, STRAY_PAUSE_MAX));
+}
+
+static void stray_tick(struct backup_coordinator *c)
+{
+    struct stray_job *j = &c->stray;
+    struct node *n = c->backup->node;
+    if (!j->due_at) j->due_at = n->now + backup_patience(n, SURVEY_INTERVALS);
+    if (j->running || j->found || c->sweep.running || n->now < j->due_at) return;
+    j->work = (struct io_work){
+        .run = run_stray_search, .done = on_stray_search_done, .ctx = c, .remote = true};
+    j->running = true;
+    j->began_at = n->now;
+    j->archive = c->index.archive;
+    j->next = c->view.status.last_index + 1;
+    io_work(n->io, &j->work);
 }
 
 /* ---- rounds ---- */
@@ -729,6 +771,7 @@ static void run_rounds(struct backup_coordinator *c)
     }
     if (c->may_order_bases) order_bases(c);
     sweep_tick(c);
+    stray_tick(c);
     check_tick(c);
 }
 
@@ -793,7 +836,9 @@ void coordinator_tick(struct backup *b)
     struct node *n = b->node;
     struct backup_coordinator *c = b->coordinator;
     if (c && !is_current(c)) {
-        if (c->index.running || c->sweep.running || c->check.job.running) return;
+        c->sweep.totals.is_cancelled = true;
+        if (c->index.running || c->sweep.running || c->stray.running || c->check.job.running)
+            return;
         coordinator_free(b);
     }
     if (!may_coordinate(n)) return;

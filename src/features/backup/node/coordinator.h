@@ -59,8 +59,9 @@ struct index_job {
     struct buf objects;       /* struct data_object; kept after a failure, for another attempt */
     struct buf starts;        /* struct piece, from assign_logs */
     bool begin_full, prune;
-    bool surveys;  /* it also looks for objects that others have added */
-    bool disputed; /* as of the last survey (features/backup/archive/dispute.h) */
+    bool surveys;    /* it also looks for a dispute */
+    bool checks_end; /* and for objects beyond the newest index */
+    bool disputed;   /* as of the last survey (features/backup/archive/dispute.h) */
     struct retention retention;
     enum archive_result result, prune_result;
     struct object_error error;
@@ -72,8 +73,21 @@ struct sweep_job {
     uint64_t due_at; /* UINT64_MAX if everything below `floor` is deleted */
     struct archive archive;
     struct archive_floor floor;
+    struct sweep_totals totals;
     enum archive_result result;
     struct object_error error;
+};
+
+/* A search for objects beyond the newest index. It does not delay the appends, and its pace follows
+ * its cost, because a directory can only be listed in full. */
+struct stray_job {
+    struct io_work work;
+    bool running;
+    uint64_t began_at, due_at;
+    struct archive archive;
+    uint64_t next, highest; /* as for archive_find_highest */
+    enum archive_result result;
+    uint64_t found; /* `highest` of the last search, until an index job has judged it */
 };
 
 /* One step of the check. It reads the indexes that the full backup `full` and its log consist of.
@@ -142,6 +156,7 @@ struct backup_coordinator {
     struct catalog_view view;
     struct index_job index;
     struct sweep_job sweep;
+    struct stray_job stray;
     struct check check;
 
     struct buf queue; /* struct data_object: stored, and waiting for the next index */

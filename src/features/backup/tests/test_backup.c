@@ -1293,6 +1293,43 @@ TEST(a_stray_object_with_a_high_number_is_reported_and_stops_casting_doubt_on_re
     }
 }
 
+struct counting_ops {
+    struct object_store_ops ops; /* must be first */
+    const struct object_store_ops *inner;
+    uint32_t readings; /* of the folders that grow with each interval */
+};
+
+static enum object_status count_list(struct object_store *store,
+                                     const struct object_listing *listing,
+                                     struct object_error *error)
+{
+    struct counting_ops *counting = (struct counting_ops *)(void *)store->ops;
+    counting->readings += !listing->is_one && (strstr(listing->prefix, "/" FOLDER_DATA "/") ||
+                                               strstr(listing->prefix, "/" FOLDER_INDEX "/"));
+    return counting->inner->list(store, listing, error);
+}
+
+TEST(the_large_folders_are_not_listed_for_each_upload_and_rarely_if_that_is_slow)
+{
+    struct fixture t;
+    start(&t, 1, 1, 1);
+    struct counting_ops counting = {*t.store[0]->ops, t.store[0]->ops};
+    counting.ops.list = count_list;
+    t.store[0]->ops = &counting.ops;
+    struct backup_coordinator *c = backup_of(node_of(&t))->coordinator;
+    for (int steps = 0; !c->stray.running; steps++) {
+        assert_true(steps < 1000000);
+        world_run(t.c.w, world_now(t.c.w) + MILLISECOND / 100, NULL);
+    }
+    c->stray.began_at -= 100 * MS;
+    for (int i = 0; i < 50; i++) {
+        client_sendf(t.client, "SET k %d", i);
+        cluster_run(&t.c, 200);
+    }
+    assert_int_equal(counting.readings, 2);
+    stop(&t);
+}
+
 TEST(repeated_repairs_back_off_also_across_a_restart)
 {
     struct fixture t;
