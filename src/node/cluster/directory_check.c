@@ -72,7 +72,8 @@ static void note_position(struct group_facts *g, uint64_t position)
 static void note_logged(void *ctx, const struct wal_location *, uint64_t,
                         const struct wal_record *r)
 {
-    if (r->type == WAL_MARKER) return;
+    /* The backup keeps the logs of former replicas under ids that no group has. */
+    if (r->type == WAL_MARKER || r->group > RING_GROUP_ID_MAX) return;
     struct group_facts *g = facts_of(ctx, r->group);
     if (r->type == WAL_DROP) g->logged_replica = 0;
     if (r->replica > g->logged_replica) g->logged_replica = r->replica;
