@@ -1429,6 +1429,8 @@ static void back_up_noise(struct fixture *t, int mib)
         client_send(t->client, buf_bytes(&request));
         client_expect(t->client, "+OK\r\n");
     }
+    int64_t written_ms = backup_now_ms(node_of(t)); /* A later upload would count as new log. */
+    AWAIT(t, status(t)->point_ms > written_ms);
     int64_t requested_ms = request_full(t);
     AWAIT(t, status(t)->last_full_ms >= requested_ms);
 }
