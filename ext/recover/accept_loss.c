@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #define PATIENCE_MS 60000 /* without progress, and for the backup to catch up */
+#define RETURN_MS   10000
 #define TIMEOUT_MS  30000
 #define POLL_US     100000
 
@@ -132,6 +133,17 @@ static int visit_nodes(struct loss *l, bool applies, bool *is_damaged)
                     l->last_error[0] ? l->last_error : "a node is unreachable or still damaged");
 }
 
+/* After a node's return, the leader asks it for the keys before it counts them as lost again. */
+static int plan(struct loss *l, bool *is_damaged)
+{
+    for (uint64_t end_ms = clock_ms() + RETURN_MS;; usleep(POLL_US)) {
+        int status = visit_nodes(l, false, is_damaged);
+        if (status != EXIT_DONE || !*is_damaged || memchr(l->is_reported, true, SLOT_COUNT) ||
+            clock_ms() >= end_ms)
+            return status;
+    }
+}
+
 /* A working backup has a new enough restore point within seconds. */
 static int check_backup(const struct loss *l, const char *at)
 {
@@ -174,7 +186,7 @@ int accept_loss(const char *at, bool yes)
     client_free(c);
     memset(l.is_planned, true, SLOT_COUNT);
     if (status == EXIT_DONE) puts("Keys that no replica can read:");
-    if (status == EXIT_DONE) status = visit_nodes(&l, false, &is_damaged);
+    if (status == EXIT_DONE) status = plan(&l, &is_damaged);
     memcpy(l.is_planned, l.is_reported, SLOT_COUNT);
     bool has_loss = memchr(l.is_planned, true, SLOT_COUNT);
     if (status == EXIT_DONE && !has_loss && is_damaged)
