@@ -356,6 +356,33 @@ class Nemesis:
             self.wait("the cluster has its old members", lambda: all(
                 {row["id"] for row in n.status()["nodes"]} == {m.id for m in self.members} for n in self.members))
 
+    def lost_log_tail(self):
+        """All nodes stop, and one disk loses its last writes, which a frozen node never had. Those
+        two return first. The baseline's program does not survive that.
+        """
+        if any(self.programs[n] != self.env.synod for n in self.members):
+            self.disturb()
+            return
+        forgets, lags = self.rng.sample(self.members, 2)
+        earlier = f"{self.env.dir}/earlier"
+        with self.span("lost log tail", [forgets]):
+            with self.freeze([forgets]):
+                shutil.copytree(forgets.dir, earlier)
+            self.await_health()
+            lags.pause()
+            self.clients.await_writes()
+            logged = len(forgets.log_text())
+            with self.killed(self.members):
+                shutil.rmtree(forgets.dir)
+                shutil.move(earlier, forgets.dir)
+                pathlib.Path(forgets.dir, "wal-end").write_bytes(bytes(4096))  # torn, so it counts as a power cut
+                self.disks[forgets].sync()
+                self.start([forgets, lags])
+                expect("the machine stopped" in forgets.log_text()[logged:], "the node does not doubt its log")
+                time.sleep(self.rng.choice([2, 5]))
+                forgets.kill(), lags.kill()
+            self.await_health()
+
     def bad_blocks(self):
         """Damages a block on several members at once. Each group keeps an intact replica."""
         def files(n):
@@ -391,7 +418,7 @@ class Nemesis:
 
     def episode(self):
         self.rng.choice([self.disturb] * 9 + [self.storage_work] * 3 + [self.erasure, self.split_and_merge, self.replace_node] +
-                        [self.copied_machine, self.copied_machine, self.missing_volume] +
+                        [self.copied_machine, self.copied_machine, self.missing_volume, self.lost_log_tail] +
                         [self.bad_blocks] * 2)()
 
     def episodes(self):
