@@ -118,7 +118,7 @@ bool keyring_file_forbids_plaintext(struct bytes file)
 static bool fail_damaged(char *error, size_t error_size)
 {
     return FAIL("the file '" KEYRING_FILE "' in the data directory is damaged, so the node's data "
-                "cannot be decrypted; " ADVICE_REJOIN);
+                "cannot be decrypted; put a copy of the file back, or " ADVICE_REJOIN);
 }
 
 static bool fail_master_key(struct keyring *k, uint64_t needed, char *error, size_t error_size)

@@ -40,6 +40,10 @@ engine_rocks_inspect(const struct engine_rocks_options *options, char *error, si
 engine_rocks_inspect_copy(const struct engine_rocks_options *options, char *error,
                           size_t error_size);
 
+/* Makes iterators leave out the files with the replicas' records, so that damage in those cannot
+ * fail a read of the rows. Reads of the records then fail. */
+void engine_rocks_skip_records(struct engine *e);
+
 /* Appends the name of each SST that the manifest does not list to `names`, with its NUL. */
 void engine_rocks_list_strays(struct engine *e, struct buf *names);
 

@@ -17,6 +17,7 @@
 #include "store/rocks_salvage.h"
 #include "base/advice.h"
 #include "base/assert.h"
+#include "base/map.h"
 #include "base/mem.h"
 
 #include <dirent.h>
@@ -750,11 +751,41 @@ struct engine_inspection engine_rocks_inspect_copy(const struct engine_rocks_opt
     return inspect(options, manifest.size ? (const char *)manifest.data : NULL, error, error_size);
 }
 
+void engine_rocks_skip_records(struct engine *e)
+{
+    struct engine_rocks *r = rocks_of(e);
+    SCOPED_BUF skipped = {0};
+    ASSERT(r->is_read_only);
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(r->db);
+    for (int i = 0; i < rocksdb_livefiles_count(files); i++) {
+        struct bytes first;
+        first.data = (const uint8_t *)rocksdb_livefiles_smallestkey(files, i, &first.size);
+        uint64_t file = rocks_file_of_error(rocksdb_livefiles_name(files, i));
+        if (bytes_starts_with(first, PLANES_KEY) || rocks_fs_has_stand_in(r->fs, file))
+            buf_append(&skipped, &file, sizeof file);
+    }
+    rocksdb_livefiles_destroy(files);
+    struct rocks_salvage *scan = rocks_salvage_new(r->db, (const uint64_t *)(void *)skipped.data,
+                                                   (uint32_t)(skipped.size / sizeof(uint64_t)));
+    struct bypass *old = r->bypass, *bypass = r->bypass = rocks_bypass_new(scan);
+    rocks_salvage_free(scan);
+    if (old) bypass->unreadable = old->unreadable, old->unreadable = (struct range_set){0};
+    rocks_bypass_release(old);
+    range_set_add(&bypass->unreadable,
+                  (struct engine_range){BYTES(PLANES_KEY), BYTES("\xff\xff\xff\xff")});
+}
+
 void engine_rocks_list_strays(struct engine *e, struct buf *names)
 {
-    DIR *dir = opendir(rocks_of(e)->path);
+    struct engine_rocks *r = rocks_of(e);
+    struct map live = {0};
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(r->db);
+    for (int i = 0; i < rocksdb_livefiles_count(files); i++)
+        map_put(&live, rocks_file_of_error(rocksdb_livefiles_name(files, i)), r);
+    rocksdb_livefiles_destroy(files);
+    DIR *dir = opendir(r->path);
     for (uint64_t file; (file = dir_next_sst(dir));)
-        if (!rocks_file_is_live(rocks_of(e), file))
-            buf_printf(names, "%06llu.sst%c", (unsigned long long)file, 0);
+        if (!map_get(&live, file)) buf_printf(names, "%06llu.sst%c", (unsigned long long)file, 0);
     if (dir) (void)closedir(dir);
+    map_deinit(&live);
 }

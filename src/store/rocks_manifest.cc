@@ -127,7 +127,7 @@ rocksdb::FileSystem *ManifestFileSystem::source_of(const std::string &f) const
     return memory && f == path + "/CURRENT" ? memory->GetFileSystem().get() : target();
 }
 
-const std::string &ManifestFileSystem::file_of(const std::string &f) const
+std::string ManifestFileSystem::file_of(const std::string &f) const
 {
     return f == substitute_name ? substitute_file : f;
 }

@@ -64,7 +64,7 @@ class ManifestFileSystem : public rocksdb::FileSystemWrapper
     /* Returns the path of the file's copy, or "" if it is no manifest. */
     [[nodiscard]] std::string copy_of(const std::string &f) const;
     [[nodiscard]] rocksdb::FileSystem *source_of(const std::string &f) const;
-    [[nodiscard]] const std::string &file_of(const std::string &f) const;
+    [[nodiscard]] std::string file_of(const std::string &f) const;
 };
 
 #endif

@@ -166,7 +166,7 @@ static enum wal_open_result find_oldest(struct scan *s)
     if (newest == s->count) {
         bool any_magic = false;
         for (uint32_t i = 0; i < s->count; i++) any_magic |= s->file[i].has_magic;
-        return FAIL(s, any_magic ? WAL_E_CORRUPT : WAL_E_FORMAT, "%s: %s; " ADVICE, s->file[0].name,
+        return FAIL(s, WAL_E_CORRUPT, "%s: %s; " ADVICE, s->file[0].name,
                     any_magic ? "no segment of the write-ahead log has a valid header"
                               : "the file is not a segment of a write-ahead log");
     }
@@ -378,6 +378,61 @@ enum wal_open_result scan_run(struct scan *s, struct io *io, struct keyring *key
         if (e) return e;
     }
     return classify_tail(s);
+}
+
+/* ---- past the damage ---- */
+
+/* A segment's first block repeats all that a reader needs of the header, except for the key. */
+static void rebuild_header(struct scan *s, uint32_t i)
+{
+    struct scan_file *f = &s->file[i];
+    struct wal_block_header h;
+    const uint8_t *data = f->bytes >= 2 * IO_BLOCK ? read_at(s, i, 0, 2 * IO_BLOCK) : NULL;
+    if (!data) return;
+    memcpy(&f->h, data, sizeof f->h);
+    memcpy(&h, data + IO_BLOCK, sizeof h);
+    uint64_t known_id = s->wal_id;
+    if (!known_id) s->wal_id = h.wal_id;
+    if (!block_at(s, i, IO_BLOCK, &h)) return (void)(s->wal_id = known_id);
+    f->header_state = WAL_DECODE_OK;
+    f->h.sequence = h.sequence;
+    f->h.epoch = h.epoch;
+    if (keyring_forbids_plaintext(s->keyring)) f->h.version = WAL_FORMAT_ENCRYPTED;
+}
+
+/* Returns the file of the first segment after this sequence number, or s->count. */
+static uint32_t find_successor(const struct scan *s, uint64_t sequence)
+{
+    uint64_t next = UINT64_MAX;
+    for (const struct scan_file *f = s->file; f < s->file + s->count; f++)
+        if (f->header_state == WAL_DECODE_OK && f->h.sequence > sequence)
+            next = u64_min(next, f->h.sequence);
+    return find_sequence(s, next);
+}
+
+static void walk_past_damage(struct scan *s, uint32_t i, const struct scan_sink *sink)
+{
+    struct scan_file *f = &s->file[i];
+    struct wal_block_header h;
+    if (!f->live && open_cipher(s, f) != WAL_OPENED) return;
+    f->live = true;
+    for (s->offset = IO_BLOCK; s->offset < f->bytes; s->offset += IO_BLOCK) {
+        const uint8_t *block = block_at(s, i, s->offset, &h);
+        if (block && h.sequence == f->h.sequence && wal_follows_chain(s->end, h.epoch, h.lsn) &&
+            deliver_records(s, f, block, &h, sink))
+            s->end = (struct wal_chain_end){h.lsn + h.count - 1, h.epoch};
+    }
+}
+
+enum wal_open_result scan_past_damage(struct scan *s, const struct scan_sink *sink)
+{
+    for (uint32_t i = 0; i < s->count; i++)
+        if (s->file[i].header_state != WAL_DECODE_OK) rebuild_header(s, i);
+    uint64_t first = u64_max(s->sequence, u64_max(s->oldest, 1));
+    for (uint32_t i = find_successor(s, first - 1); i < s->count;
+         i = find_successor(s, s->file[i].h.sequence))
+        walk_past_damage(s, i, sink);
+    return s->read_error;
 }
 
 struct scan_file *scan_find_segment(struct scan *s, uint64_t sequence)

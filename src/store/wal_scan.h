@@ -91,6 +91,10 @@ struct scan {
  * is NULL if the node does not encrypt. */
 enum wal_open_result scan_run(struct scan *s, struct io *io, struct keyring *keyring,
                               const struct scan_sink *sink);
+/* After scan_run has returned WAL_E_CORRUPT, delivers the records of the valid blocks that it has
+ * not reached, in append order. Any records may be missing in between. Returns WAL_OPENED, or
+ * WAL_E_IO with s->message. */
+enum wal_open_result scan_past_damage(struct scan *s, const struct scan_sink *sink);
 /* Returns the file that has a valid header with this sequence number, or NULL. */
 struct scan_file *scan_find_segment(struct scan *s, uint64_t sequence);
 /* Frees a WAL scan and closes its segment files. To keep a file or its cipher, take it and set the

@@ -133,7 +133,7 @@ static const struct row rows[] = {
      WAL_OPENED, 11, 0},
 
     {"the only header is damaged", "H1:1x B1@1:1+10<0", WAL_E_CORRUPT, 0, 2},
-    {"a file of zeros is not a WAL", "Z1", WAL_E_FORMAT, 0, 2},
+    {"a file of zeros is not a WAL", "Z1", WAL_E_CORRUPT, 0, 2},
 };
 
 enum { PAGES = 8, WAL_ID = 0x1234567 };

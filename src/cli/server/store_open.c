@@ -2,6 +2,7 @@
 
 #include "cli/server/quarantine.h"
 #include "shard/key_layout.h"
+#include "shard/metadata.h"
 #include "shard/sweep.h"
 #include "store/engine_inspect.h"
 
@@ -63,6 +64,22 @@ struct store_opening store_open(struct io *io, const char *dir, struct engine_ro
     return (struct store_opening){.verdict = o.verdict};
 }
 
+static void ignore_record(void *, const struct shard_record *)
+{
+}
+
+/* Returns the newer of `seen` and the state in the manifest's copy, and closes the other. */
+static struct engine *choose_newer(const struct engine_rocks_options *options,
+                                   const struct engine_inspection *seen)
+{
+    char ignored[128];
+    struct engine_inspection copy = engine_rocks_inspect_copy(options, ignored, sizeof ignored);
+    bool is_newer = copy.engine && (!seen->engine || copy.sequence > seen->sequence);
+    struct engine *unused = is_newer ? seen->engine : copy.engine;
+    if (unused) engine_close(unused);
+    return is_newer ? copy.engine : seen->engine;
+}
+
 struct store_opening store_read(struct io *io, const char *dir, struct keyring *keyring,
                                 char *error, size_t error_size)
 {
@@ -71,12 +88,9 @@ struct store_opening store_read(struct io *io, const char *dir, struct keyring *
     complete_options(&options, dir, path);
     struct engine_inspection seen = engine_rocks_inspect(&options, error, error_size);
     struct store_opening o = {seen.engine, judge(io, keyring, &seen, error, error_size)};
-    if (seen.condition != ENGINE_DAMAGED && !seen.is_doubtful) return o;
-
-    struct engine_inspection copy = engine_rocks_inspect_copy(&options, ignored, sizeof ignored);
-    bool is_newer = copy.engine && (!seen.engine || copy.sequence > seen.sequence);
-    struct engine *unused = is_newer ? seen.engine : copy.engine;
-    if (unused) engine_close(unused);
-    if (is_newer) o.engine = copy.engine;
+    if (seen.condition == ENGINE_DAMAGED || seen.is_doubtful)
+        o.engine = choose_newer(&options, &seen);
+    if (o.engine && !shard_list(o.engine, ignore_record, nullptr, ignored, sizeof ignored))
+        engine_rocks_skip_records(o.engine);
     return o;
 }

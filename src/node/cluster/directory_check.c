@@ -60,9 +60,8 @@ static void note_stored(void *ctx, const struct shard_record *r)
 
 static void note_position(struct group_facts *g, uint64_t position)
 {
-    struct run *last = g->run_count ? &g->run[g->run_count - 1] : nullptr;
-    if (last && position >= last->first && position <= last->last + 1) {
-        last->last = u64_max(last->last, position);
+    if (g->run_count && position == g->run[g->run_count - 1].last + 1) {
+        g->run[g->run_count - 1].last = position;
         return;
     }
     ARRAY_RESERVE(g->run, g->run_capacity, g->run_count + 1);

@@ -512,14 +512,33 @@ static int read_file(struct io *io, struct buf *file)
     return 0;
 }
 
+/* The result points into *file. */
+static struct bytes read_plain(struct io *io, struct keyring *keyring, struct buf *file)
+{
+    (void)read_file(io, file);
+    struct bytes plain = buf_bytes(file);
+    if (keyring && (has_magic(plain, RING_ENCRYPTED) || keyring_forbids_plaintext(keyring)))
+        plain = decrypt_file(keyring, file->data, file->size);
+    return plain;
+}
+
 void map_file_read(struct io *io, struct keyring *keyring, uint64_t cluster, struct buf *rows)
 {
     SCOPED_BUF file = {0};
-    (void)read_file(io, &file);
-    struct bytes plain = buf_bytes(&file);
-    if (keyring && (has_magic(plain, RING_ENCRYPTED) || keyring_forbids_plaintext(keyring)))
-        plain = decrypt_file(keyring, file.data, file.size);
-    buf_append_bytes(rows, rows_of(plain, cluster));
+    buf_append_bytes(rows, rows_of(read_plain(io, keyring, &file), cluster));
+}
+
+uint64_t map_file_cluster(struct io *io, struct keyring *keyring)
+{
+    SCOPED_BUF file = {0};
+    struct ring_row row;
+    struct bytes plain = read_plain(io, keyring, &file);
+    struct reader r = reader_of(plain);
+    (void)reader_take(&r, RING_HEAD);
+    while (reader_remaining(&r) && ring_row_decode(reader_blob(&r), &row))
+        if (row.type == RING_ROW_SETTINGS)
+            return rows_of(plain, row.settings.cluster).size ? row.settings.cluster : 0;
+    return 0;
 }
 
 bool map_file_check_version(struct io *io, struct keyring *keyring, char *error, size_t error_size)
