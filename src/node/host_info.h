@@ -31,6 +31,10 @@ struct node_host_info {
     uint64_t audit_lost_bytes;      /* audit log output that could not be written */
     bool key_reload_failed;         /* the last attempt to read the master keys again failed */
     uint32_t plaintext_quarantines; /* set-aside data directories that are not encrypted */
+    /* The names of the folders with old data in the data directory, separated by ", ". */
+    char set_aside[128];
+    /* What the last unattended recovery has lost, until its old files are deleted; or empty. */
+    char lost_writes[160];
     struct node_io_threads {
         uint32_t count; /* configured, whether or not they are in use */
         bool active;

@@ -97,17 +97,14 @@ def one_command_line_bootstraps_joins_replaces_and_rejoins(env):
     until(60, "the drained node is removed", lambda: a.do("SYNOD", "NODE", "REMOVE", 5) == b"OK")
     fourth.kill()
     data = pathlib.Path(fourth.dir)
-    oldest, older = "aside-" + "f" * 16, "aside-" + "0" * 16
-    for age, name in enumerate(["aside-kept", oldest, older]):
+    for name in ("aside-kept", "aside-" + "f" * 16, "aside-" + "0" * 16):
         (data / name / "engine").mkdir(parents=True)
-        for file in ("identity", "ring", "log-000001", "engine/CURRENT", "notes"):
+        for file in ("identity", "ring", "log-000001", "engine/CURRENT"):
             (data / name / file).touch()
-        os.utime(data / name / "identity", (age, age))
     (data / "lost+found").mkdir()
     fourth.start()
     await_members(a, 1, 2, 4, 6)
-    expect(os.listdir(data / oldest) == ["notes"], "the oldest data is deleted, but not the operator's file")
-    expect(len(list(data.glob("aside-*/engine"))) == 3, "the last two and the renamed directory are kept")
+    expect(len(list(data.glob("aside-*/engine"))) == 4, "all old data is kept")
     expect((data / "lost+found").exists(), "lost+found stays in place")
 
 

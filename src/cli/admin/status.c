@@ -519,6 +519,7 @@ void status_print(FILE *out, const json_t *o)
     print_encryption(out, o);
     print_backup(out, json_object_get(c, "backup"));
     status_print_erasure(out, json_object_get(c, "erasure"));
+    status_print_set_aside(out, o);
     print_tokens(out, json_object_get(c, "tokens"));
     if (*standby)
         fprintf(out, "standby: %s\n", standby);

@@ -115,6 +115,9 @@
  *                  why it leads only if no other node can: "slow", "lagging", "starved" or
  *                  "flapping"; for how many more seconds at least (both optional)
  *   rejection      why handshakes between it and the replying node fail (optional)
+ *   set_aside      the folders with old data in its data directory (optional); only the node
+ *                  itself has their names, and the others give "aside-*"
+ *   lost_writes    what --auto-recover has lost, as text (optional; only for the replying node)
  *   replaced_by    for a dead node, the node that has taken over its address (optional); the
  *                  cluster removes such a node once its replicas are rebuilt
  *   lane           an object, if the node has run with --cores (docs/how-to/cores.md), with:
@@ -189,5 +192,7 @@ void status_print_groups(FILE *out, const json_t *o);
 void status_print_moves(FILE *out, const json_t *o);
 /* Prints the times before which deleted data is gone, and what holds an erasure back. */
 void status_print_erasure(FILE *out, const json_t *erasure);
+/* Prints a line for each node that keeps old data in a folder aside-*. Returns their number. */
+size_t status_print_set_aside(FILE *out, const json_t *o);
 
 #endif

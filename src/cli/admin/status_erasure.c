@@ -58,3 +58,22 @@ void status_print_erasure(FILE *out, const json_t *e)
     fputs(status_flag(e, "overdue") ? ", and is overdue\n" : "\n", out);
     print_obstacles(out, e);
 }
+
+size_t status_print_set_aside(FILE *out, const json_t *o)
+{
+    size_t count = 0;
+    STATUS_EACH (n, o, "nodes") {
+        if (*status_text(n, "lost_writes"))
+            fprintf(out, "node %lld has recovered itself from damaged files, and has lost %s\n",
+                    status_number(n, "id"), status_text(n, "lost_writes"));
+        if (!*status_text(n, "set_aside")) continue;
+        fprintf(out, "set aside: node %lld keeps old data in %s, in its data directory\n",
+                status_number(n, "id"), status_text(n, "set_aside"));
+        count++;
+    }
+    if (count)
+        fputs("  an erasure deletes each aside-ID, and waits for you to delete any other; to keep "
+              "one, move it elsewhere\n",
+              out);
+    return count;
+}

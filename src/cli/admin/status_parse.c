@@ -69,6 +69,9 @@ static void merge_leader_report(json_t *o, const json_t *by)
             status_number(reported, "leader") == status_number(status_cluster(by), "self"))
             json_array_set(json_object_get(o, "groups"), g_at, reported);
     }
+    json_t *node = find(o, "nodes", "id", status_number(status_cluster(by), "self")),
+           *folders = json_object_get(status_find_self(by), "set_aside");
+    if (node && folders) json_object_set(node, "set_aside", folders);
 }
 
 json_t *status_fetch(struct client *c, char *error, size_t error_size)
@@ -76,8 +79,8 @@ json_t *status_fetch(struct client *c, char *error, size_t error_size)
     char ignored[256];
     json_t *o = fetch_from_node(c, error, error_size);
     STATUS_EACH (n, o, "nodes") {
-        if (n == status_find_self(o) || !status_flag(n, "up") || !status_number(n, "leads"))
-            continue;
+        bool knows_more = status_number(n, "leads") || json_object_get(n, "set_aside");
+        if (n == status_find_self(o) || !status_flag(n, "up") || !knows_more) continue;
         struct client *to =
             client_connect(status_text(n, "address"), LEADER_TIMEOUT_MS, ignored, sizeof ignored);
         json_t *more = to ? fetch_from_node(to, ignored, sizeof ignored) : NULL;

@@ -20,6 +20,7 @@ static const char *const read_mode_choices[] = {"lease", "quorum", NULL};
 static const char *const log_level_choices[] = {"debug", "info", "warn", "error", NULL};
 static const char *const log_format_choices[] = {"text", "json", NULL};
 static const char *const no_yes_choices[] = {"no", "yes", NULL};
+static const char *const auto_recover_choices[] = {"no", "yes", "salvage", NULL};
 static const char *const profile_choices[] = {"default", "small", NULL};
 static const char *const redirect_choices[] = {"forward", "moved", NULL};
 
@@ -464,6 +465,11 @@ static void add_cluster_options(struct buf *all, struct server_options *o, struc
         {"restored-from-backup", OPTION_FLAG, &o->restored_from_backup, .rare = true,
          .help = "Start after restoring every node from backup. Writes made after the backup are "
                  "lost."},
+        {"auto-recover", OPTION_CHOICE, &o->auto_recover, .choices = auto_recover_choices,
+         .value = "no|yes|salvage", .rare = true,
+         .help = "For an unattended cluster of one node: if damaged files keep the node from "
+                 "starting, run `synod recover`, with salvage also its --salvage, and report the "
+                 "lost writes. Default: no."},
         {"groups", OPTION_NUMBER, &s->groups, 1, 16384, .value = "N", .zero_word = "auto",
          .rare = true,
          .help = "The number of groups (shards) of a new cluster. With auto, the cluster chooses "

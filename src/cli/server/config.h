@@ -20,6 +20,7 @@
 
 enum server_io { SERVER_IO_AUTO, SERVER_IO_URING, SERVER_IO_EPOLL };
 enum server_read_mode { SERVER_READ_LEASE, SERVER_READ_QUORUM };
+enum auto_recover { AUTO_RECOVER_NO, AUTO_RECOVER_YES, AUTO_RECOVER_SALVAGE };
 
 extern const char *const server_certs_choices[]; /* Indexed by enum host_certs; ends with NULL. */
 
@@ -118,6 +119,7 @@ struct server_options {
     /* True if the operator declared that all nodes were restored from backups. A data directory
      * with an older state than the node once had is then accepted instead of rejected. */
     bool restored_from_backup;
+    int auto_recover;       /* enum auto_recover */
     const char *moved_from; /* as in struct node_address, like the next two */
     bool address_is_local, address_is_unchecked;
     uint8_t databases; /* 0 for the default. */

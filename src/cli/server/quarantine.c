@@ -1,8 +1,11 @@
 #include "cli/server/quarantine.h"
+#include "base/array.h"
 #include "base/buf.h"
 #include "cli/server/lanes.h"
+#include "cli/server/recover_dir.h"
 #include "crypto/keyring.h"
 #include "node/core/event_log.h"
+#include "store/wal_end.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -18,7 +21,6 @@
 
 #define IDENTITY            "identity"
 #define QUARANTINE_PREFIX   "aside-"
-#define QUARANTINES_MAX     2
 #define KEYS_FILE_BYTES_MAX (8 << 20)
 
 /* On a volume of its own, the data directory contains lost+found, which only root may move. */
@@ -111,28 +113,6 @@ static bool is_quarantine(const char *name)
            strspn(name + prefix, "0123456789abcdef") == 16;
 }
 
-/* Counts the quarantines other than `newest`, and writes the path of the oldest to `oldest`. The
- * copy of the identity file dates a quarantine, and is absent once its data was deleted. */
-static unsigned find_oldest(const char *dir, const char *newest, char oldest[PATH_MAX])
-{
-    DIR *d = opendir(dir);
-    unsigned count = 0;
-    time_t oldest_time = 0;
-    for (const struct dirent *e; d && (e = readdir(d));) {
-        char path[PATH_MAX];
-        struct stat st;
-        snprintf(path, sizeof path, "%s/" IDENTITY, e->d_name);
-        if (!is_quarantine(e->d_name) || strcmp(e->d_name, newest) == 0 ||
-            fstatat(dirfd(d), path, &st, 0) != 0)
-            continue;
-        if (count++ && st.st_mtime >= oldest_time) continue;
-        oldest_time = st.st_mtime;
-        snprintf(oldest, PATH_MAX, "%s/%s", dir, e->d_name);
-    }
-    if (d) closedir(d);
-    return count;
-}
-
 static bool has_only_encrypted_data(int dir, const char *name)
 {
     char path[PATH_MAX];
@@ -148,13 +128,63 @@ static bool has_only_encrypted_data(int dir, const char *name)
     return keyring_file_forbids_plaintext(buf_bytes(&file));
 }
 
-/* Returns true for a quarantine with data, even if an operator has changed the end of its name. */
+/* Returns true for a quarantine with data, even if an operator has changed the end of its name. The
+ * copy of the identity file dates it. Only a damaged directory that was recovered may lack one. */
 static bool has_data(DIR *d, const char *name, struct stat *identity)
 {
+    static const char *const parts[] = {IDENTITY, "engine", "ring"};
+    if (strncmp(name, QUARANTINE_PREFIX, strlen(QUARANTINE_PREFIX)) != 0) return false;
+    for (size_t i = 0; i < (is_quarantine(name) ? 1 : COUNT_OF(parts)); i++) {
+        char path[PATH_MAX];
+        snprintf(path, sizeof path, "%s/%s", name, parts[i]);
+        if (fstatat(dirfd(d), path, identity, 0) == 0) return true;
+    }
+    return false;
+}
+
+static void keep_printable(char *text)
+{
+    for (; *text; text++)
+        if (*text < ' ' || *text > '~') *text = '?';
+}
+
+/* Keeps the note of the latest recovery. */
+static void read_lost_writes(DIR *d, const char *name, struct timespec *newest,
+                             struct node_host_info *info)
+{
     char path[PATH_MAX];
-    snprintf(path, sizeof path, "%s/" IDENTITY, name);
-    return strncmp(name, QUARANTINE_PREFIX, strlen(QUARANTINE_PREFIX)) == 0 &&
-           fstatat(dirfd(d), path, identity, 0) == 0;
+    struct stat st;
+    snprintf(path, sizeof path, "%s/" RECOVER_DIR_LOSS_FILE, name);
+    int fd = openat(dirfd(d), path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0) return;
+    if (fstat(fd, &st) == 0 && (!info->lost_writes[0] || st.st_mtime > newest->tv_sec)) {
+        ssize_t size = read(fd, info->lost_writes, sizeof info->lost_writes - 1);
+        info->lost_writes[size > 0 ? size : 0] = 0;
+        *newest = st.st_mtim;
+    }
+    close(fd);
+}
+
+void quarantine_describe(const char *dir, struct node_host_info *info)
+{
+    SCOPED_BUF names = {0};
+    struct timespec newest = {0};
+    struct stat st;
+    DIR *d = opendir(dir);
+    if (!d) return;
+    info->lost_writes[0] = 0;
+    for (const struct dirent *e; (e = readdir(d));) {
+        if (!has_data(d, e->d_name, &st)) continue;
+        buf_printf(&names, "%s%s", names.size ? ", " : "", e->d_name);
+        read_lost_writes(d, e->d_name, &newest, info);
+    }
+    closedir(d);
+    buf_u8(&names, 0);
+    int room = sizeof info->set_aside - sizeof "...";
+    snprintf(info->set_aside, sizeof info->set_aside, "%.*s%s", room, (const char *)names.data,
+             names.size - 1 > (size_t)room ? "..." : "");
+    keep_printable(info->set_aside);
+    keep_printable(info->lost_writes);
 }
 
 uint32_t quarantine_count(const char *dir, bool only_plaintext)
@@ -180,7 +210,8 @@ static int delete_own_file(const char *path, const struct stat *st, int type, st
         for (top--; top[-1] != '/';) top--;
     bool own = fnmatch("engine", top, FNM_LEADING_DIR) == 0 ||
                fnmatch("reload", top, FNM_LEADING_DIR) == 0 || fnmatch("ring", top, 0) == 0 ||
-               fnmatch(KEYRING_FILE, top, 0) == 0 || fnmatch("retained-[0-9]*", top, 0) == 0 ||
+               fnmatch(WAL_END_FILE, top, 0) == 0 || fnmatch(KEYRING_FILE, top, 0) == 0 ||
+               fnmatch("retained-[0-9]*", top, 0) == 0 ||
                fnmatch("log-[0-9][0-9][0-9][0-9][0-9][0-9]", top, 0) == 0;
     return own ? remove(path) : 0;
 }
@@ -196,25 +227,15 @@ static int delete_quarantine(const char *path)
     return 0;
 }
 
-/* Deletes the oldest quarantines, so that repeated removals cannot fill the disk. */
-static void delete_oldest(const char *dir, const char *newest, log_line_fn *log)
+static int erase_quarantine(const char *path, log_line_fn *log)
 {
-    char path[PATH_MAX], text[PATH_MAX + 200];
-    while (find_oldest(dir, newest, path) >= QUARANTINES_MAX) {
-        int failed = delete_quarantine(path);
-        if (failed) {
-            snprintf(text, sizeof text, "cannot delete the old data in %s: %s; delete it by hand",
-                     path, strerror(-failed));
-            log(NULL, LOG_LEVEL_WARN, text);
-            return;
-        }
-        snprintf(text, sizeof text, "deleted the old data in %s, because only the last %d are kept",
-                 path, QUARANTINES_MAX);
-        log(NULL, LOG_LEVEL_INFO, text);
-    }
+    char line[PATH_MAX + 64];
+    snprintf(line, sizeof line, "an erasure deletes the old data in %s", path);
+    log(NULL, LOG_LEVEL_WARN, line);
+    return delete_quarantine(path);
 }
 
-int quarantine_delete_all(const char *dir, int64_t age_min_s)
+int quarantine_delete_all(const char *dir, int64_t age_min_s, log_line_fn *log)
 {
     DIR *d = opendir(dir);
     if (!d) return -errno;
@@ -227,7 +248,7 @@ int quarantine_delete_all(const char *dir, int64_t age_min_s)
         int64_t age_s = time(NULL) - st.st_mtime;
         int left = !is_quarantine(e->d_name)         ? -EPERM
                    : age_s >= 0 && age_s < age_min_s ? 1
-                                                     : delete_quarantine(path);
+                                                     : erase_quarantine(path, log);
         if (left) result = left;
     }
     if (!result && syncfs(dirfd(d)) != 0) result = -errno;
@@ -257,7 +278,6 @@ bool quarantine_if_rolled_back(struct io *io, const char *dir, log_line_fn *log,
              "reports state ok",
              dir, name);
     log(NULL, LOG_LEVEL_WARN, line);
-    delete_oldest(dir, name, log);
     return true;
 }
 

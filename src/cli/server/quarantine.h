@@ -1,13 +1,14 @@
 /* Quarantines the data of a node whose disk was rolled back, for example by restoring a VM
  * snapshot. Such a node has forgotten its votes and must not resume under its old identity. Its
  * files are not deleted but moved to the subdirectory "aside-ID", and an empty node joins the
- * cluster in its place. The same happens to a removed node that starts with --seeds. Only the last
- * two such subdirectories are kept. */
+ * cluster in its place. The same happens to a removed node that starts with --seeds. Only an
+ * operator or an erasure deletes such a subdirectory. */
 #ifndef SYNOD_CLI_SERVER_QUARANTINE_H
 #define SYNOD_CLI_SERVER_QUARANTINE_H
 
 #include "base/io.h"
 #include "base/log_level.h"
+#include "node/host_info.h"
 
 /* If the data directory `dir` is marked as rolled back (reverted to an older state, as by restoring
  * a VM snapshot), moves its files to a subdirectory so that the node starts empty. Otherwise does
@@ -22,8 +23,10 @@ bool quarantine_engine_files(struct io *io, const char *dir, const struct buf *n
 /* Counts the quarantines in the data directory `dir`, or only those whose data was not completely
  * encrypted when it was set aside. */
 uint32_t quarantine_count(const char *dir, bool only_plaintext);
+/* Sets info->set_aside and info->lost_writes. */
+void quarantine_describe(const char *dir, struct node_host_info *info);
 /* Implements node_callbacks.delete_set_aside. An operator who has renamed a quarantine wants to
  * keep it, so the result is then -EPERM. */
-int quarantine_delete_all(const char *dir, int64_t age_min_s);
+int quarantine_delete_all(const char *dir, int64_t age_min_s, log_line_fn *log);
 
 #endif

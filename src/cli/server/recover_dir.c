@@ -4,6 +4,7 @@
 #include "cli/server/lanes.h"
 #include "crypto/keyring.h"
 #include "node/core/event_log.h"
+#include "store/wal_end.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -67,7 +68,7 @@ static bool belongs_to_node(const char *name)
     static const char *const patterns[] = {
         "identity", "engine", "reload", "restoring", "ring", "newring", "newlog", "log-[0-9]*",
         "retained-[0-9]*", KEYRING_FILE, (KEYRING_FILE ".new"), RESCUE_FILE, NODE_HISTORY_FILE,
-        EVENT_LOG_EXIT_FILE, LANES_HOST_FILE, (LANES_DIR_PREFIX "[0-9]*")};
+        WAL_END_FILE, RECOVER_DIR_LOSS_FILE, EVENT_LOG_EXIT_FILE, LANES_HOST_FILE, (LANES_DIR_PREFIX "[0-9]*")};
     /* clang-format on */
     for (size_t i = 0; i < COUNT_OF(patterns); i++)
         if (fnmatch(patterns[i], name, 0) == 0) return true;
@@ -99,6 +100,17 @@ int recover_dir_begin(const char *dir, char fresh[PATH_MAX])
 {
     int failed = recover_dir_discard(dir);
     return failed ? failed : mkdir(join(fresh, dir, NEW), 0700) == 0 ? 0 : -errno;
+}
+
+int recover_dir_note_loss(const char *dir, const char *text)
+{
+    char path[PATH_MAX];
+    join(path, dir, RECOVER_DIR_LOSS_FILE);
+    if (!text) return unlink(path) == 0 || errno == ENOENT ? 0 : -errno;
+    int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    int failed = fd < 0 || dprintf(fd, "%s", text) < 0 || fsync(fd) != 0 ? -errno : 0;
+    if (fd >= 0) close(fd);
+    return failed;
 }
 
 int recover_dir_commit(const char *dir)

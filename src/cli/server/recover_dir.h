@@ -11,13 +11,21 @@
 #ifndef SYNOD_CLI_SERVER_RECOVER_DIR_H
 #define SYNOD_CLI_SERVER_RECOVER_DIR_H
 
+#include "base/extension.h"
+#include "base/log_level.h"
+
 #include <limits.h>
 #include <stdbool.h>
+
+#define RECOVER_DIR_LOSS_FILE "lost-writes"
 
 /* Deletes the new files of an attempt that has not reached recover_dir_commit. */
 int recover_dir_discard(const char *dir);
 /* Creates the empty directory for the new files, and writes its path to `fresh`. */
 int recover_dir_begin(const char *dir, char fresh[PATH_MAX]);
+/* Leaves a line about the lost writes with the old files, in RECOVER_DIR_LOSS_FILE, or removes it
+ * if `text` is NULL. Call it before recover_dir_commit. */
+int recover_dir_note_loss(const char *dir, const char *text);
 /* Decides for the new files, which must be durable. */
 int recover_dir_commit(const char *dir);
 /* Returns true between recover_dir_commit and the end of recover_dir_finish. No node may start. */
@@ -29,5 +37,13 @@ int recover_dir_finish(const char *dir, char aside[PATH_MAX]);
  * thus keep running for `synod recover`. */
 int recover_dir_hold(const char *dir, bool holds);
 bool recover_dir_is_held(const char *dir);
+
+struct server_options;
+/* Implements --auto-recover. `run` locks the directory itself, and returns an exit status after
+ * printing any error. The list has at most one entry. */
+struct auto_recovery {
+    int (*run)(const struct server_options *options, log_line_fn *log);
+};
+EXTENSION_LIST(auto_recoveries, struct auto_recovery);
 
 #endif

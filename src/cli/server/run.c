@@ -84,6 +84,7 @@ struct source_store {
 struct server {
     struct host *host;
     struct engine *engine;
+    bool is_damaged; /* The start has failed because of the files in the data directory. */
     struct node *node;
     struct io_client inner; /* The node's end-of-iteration callback, which the server wraps. */
     struct security security;
@@ -428,6 +429,8 @@ static void maintain_files(struct server *s, uint64_t now)
     if (now >= s->files_due_at) {
         s->files_due_at = now + 1000000000; /* one second */
         s->host_file_error = 0;
+        if (node_host_info(s->node)->set_aside[0])
+            quarantine_describe(o->data_dir, node_host_info(s->node));
         if (o->redis.log_file && log_limit_rotate(STDOUT_FILENO, log_path, o->log_bytes_max) > 0)
             (void)log_redirect();
     }
@@ -524,8 +527,10 @@ static bool open_host_and_engine(struct server *s, const struct server_options *
                                           .reclaim_pause_ms = 2000,
                                           .scale = (uint32_t)o->store_scale,
                                           .fatal = fatal};
-    s->engine =
-        store_open(host_io(s->host), o->data_dir, engine, log_line, error, error_size).engine;
+    struct store_opening store =
+        store_open(host_io(s->host), o->data_dir, engine, log_line, error, error_size);
+    s->engine = store.engine;
+    s->is_damaged = store.verdict == DIRECTORY_DAMAGED;
     if (s->engine) encryption_count_quarantines(&s->encryption);
     return s->engine != NULL;
 }
@@ -533,7 +538,7 @@ static bool open_host_and_engine(struct server *s, const struct server_options *
 static int delete_set_aside(void *ctx, int64_t age_min_s)
 {
     const struct security *security = ctx;
-    return quarantine_delete_all(security->options->data_dir, age_min_s);
+    return quarantine_delete_all(security->options->data_dir, age_min_s, log_line);
 }
 
 /* Does not access the target, because a node must start while its backup storage is down. */
@@ -690,6 +695,7 @@ static bool server_open(struct server *s, struct server_options *o, char *error,
     s->node = node_new(host_io(s->host), &config, error, error_size);
     if (!s->node) return false;
     machine_file_check(o, s->node);
+    quarantine_describe(o->data_dir, node_host_info(s->node));
     encryption_report(&s->encryption, s->node, 0);
     security_end_iteration(&s->security, s->node); /* Revocations precede the first connection. */
     return true;
@@ -743,8 +749,35 @@ static void install_signal_handlers(void)
     signal(SIGPIPE, SIG_IGN);
 }
 
-static void wait_for_recovery(const char *dir)
+static bool may_recover(const struct server_options *o)
 {
+    return o->auto_recover && EXTENSION_COUNT(auto_recoveries) && !supervisor_is_needed(o) &&
+           !o->lanes.count;
+}
+
+/* Starts the process again after a success. */
+static _Noreturn void recover_and_restart(const struct server_options *o)
+{
+    int status = EXTENSION_AT(auto_recoveries, 0)->run(o, log_line);
+    if (status == EXIT_DONE) {
+        reexec();
+        status = cli_fail("this node could not restart itself; start it again manually");
+    }
+    server_exit(status);
+}
+
+static _Noreturn void refuse_start(struct server *s, const struct server_options *o,
+                                   const char *why)
+{
+    if (!s->is_damaged || !may_recover(o)) server_exit(cli_fail("%s%s", lane_prefix, why));
+    log_line(NULL, LOG_LEVEL_ERROR, why);
+    host_free(s->host);
+    recover_and_restart(o);
+}
+
+static void wait_for_recovery(const struct server_options *o)
+{
+    const char *dir = o->data_dir;
     if (recover_dir_is_held(dir))
         log_line(NULL, LOG_LEVEL_WARN,
                  "this node waits for `synod recover`; to start it without a recovery, run `synod "
@@ -753,6 +786,7 @@ static void wait_for_recovery(const char *dir)
         if (stop_requested) server_exit(EXIT_DONE);
         (void)usleep(200000);
     }
+    if (recover_dir_is_unfinished(dir) && may_recover(o)) recover_and_restart(o);
     if (recover_dir_is_unfinished(dir))
         server_exit(
             cli_fail("cannot start: `synod recover` did not finish in '%s'; run it again", dir));
@@ -768,7 +802,7 @@ void server_run(struct server_options *options)
     log_level_least = options->log_level;
     log_format = options->log_format;
     install_signal_handlers();
-    wait_for_recovery(options->data_dir);
+    wait_for_recovery(options);
     bool is_lane = supervisor_is_needed(options);
     if (start_check_user(options) != EXIT_DONE ||
         host_file_check(options, &s.former_cluster) != EXIT_DONE)
@@ -781,8 +815,7 @@ void server_run(struct server_options *options)
     if (status == EXIT_DONE && !is_lane) status = redis_files_open(options, log_line);
     if (status != EXIT_DONE) server_exit(status);
     if (!is_lane) log_find();
-    if (!server_open(&s, options, error, sizeof error))
-        server_exit(cli_fail("%s%s", lane_prefix, error));
+    if (!server_open(&s, options, error, sizeof error)) refuse_start(&s, options, error);
     if (redis_files_publish(options, log_line) != EXIT_DONE) server_exit(EXIT_FAILED);
 
     s.inner = host_io(s.host)->client;

@@ -5,13 +5,16 @@
 #include "cli/progress.h"
 #include "cli/request.h"
 
+#include <unistd.h>
+
 #define POLL_INTERVAL_MS 100
 
 static const char usage[] =
     "usage: synod erase [options]\n\n"
     "Removes all data that has been deleted, overwritten, expired or evicted so far from the\n"
     "disks of all nodes, while the cluster serves. Each node rewrites all its data. Results of\n"
-    "jobs and the acknowledged events of feeds are removed too.\n\n"
+    "jobs and the acknowledged events of feeds are removed too. So is old data that a node has\n"
+    "set aside, which the command names first.\n\n"
     "If something cannot be removed yet, the command says what and until when, and exits with\n"
     "status 1. The cluster then finishes by itself; `synod status` shows when it has.\n";
 
@@ -42,26 +45,51 @@ static bool follow(struct client **c, const char *at, int64_t requested_ms, bool
     return false;
 }
 
+/* Data that was set aside may be the last copy of some writes. */
+static int announce_set_aside(struct client **c, const char *at, bool asks)
+{
+    json_t *o = NULL;
+    char line[16] = "";
+    if (!admin_fetch_status(c, at, &o)) return EXIT_FAILED;
+    asks &= status_print_set_aside(stdout, o) > 0;
+    json_decref(o);
+    if (asks) fputs("Type 'yes' to erase: ", stdout);
+    fflush(stdout);
+    if (!asks || (fgets(line, sizeof line, stdin) && strcmp(line, "yes\n") == 0)) return EXIT_DONE;
+    return cli_fail("the erasure was not confirmed; nothing was changed");
+}
+
+static int request(struct client *c, bool feeds, int64_t *requested_ms)
+{
+    const struct client_reply *r = admin_call(c, feeds ? "SYNOD ERASE FEEDS" : "SYNOD ERASE");
+    if (!r) return EXIT_FAILED;
+    *requested_ms = r->integer;
+    return r->type == CLIENT_ERROR ? admin_report_error(r) : EXIT_DONE;
+}
+
 static int cmd_erase(int argc, char **argv)
 {
     json_t *o = NULL;
     char at[OPTION_ADDRESS_MAX] = "";
-    bool feeds = false, waits = false;
+    bool feeds = false, waits = false, yes = false;
+    int64_t requested_ms = 0;
     const struct option options[] = {
         {"feeds", OPTION_FLAG, &feeds,
          .help = "Also remove the events that feeds retain and that may be unread. A reader that "
                  "has missed any gets the error FEEDGAP."},
         {"wait", OPTION_FLAG, &waits,
          .help = "Wait until all is removed, however long that takes."},
+        {"yes", OPTION_FLAG, &yes,
+         .help = "Do not prompt at a terminal before data that was set aside is deleted."},
         ADMIN_OPTION_AT(at),
         {0}};
     int status = options_parse(&(struct options){usage, options}, argc, argv, NULL);
     if (status != EXIT_DONE) return status;
     struct client *c = admin_connect(at);
     if (!c) return EXIT_FAILED;
-    const struct client_reply *r = admin_call(c, feeds ? "SYNOD ERASE FEEDS" : "SYNOD ERASE");
-    status = !r ? EXIT_FAILED : r->type == CLIENT_ERROR ? admin_report_error(r) : EXIT_DONE;
-    if (status == EXIT_DONE && !follow(&c, at, r->integer, waits, &o)) status = EXIT_FAILED;
+    status = announce_set_aside(&c, at, !yes && isatty(STDIN_FILENO));
+    if (status == EXIT_DONE) status = request(c, feeds, &requested_ms);
+    if (status == EXIT_DONE && !follow(&c, at, requested_ms, waits, &o)) status = EXIT_FAILED;
     client_free(c);
     if (status != EXIT_DONE) return status;
     const json_t *erasure = json_object_get(status_cluster(o), "erasure");

@@ -45,6 +45,7 @@ void status_report(struct node *n, struct wire_report *r)
     r->wal_space = n->wal_status.space;
     r->stopping = n->frontend.shutdown.stopping;
     r->may_not_return = !stop_check_can_return(n, &(struct stop_verdict){0});
+    r->has_set_aside = n->frontend.host_info.set_aside[0];
     r->has_last_copy = stop_check_has_last_copy(n);
     r->catching_up = !stop_check_caught_up(n, &(struct stop_verdict){0});
     r->reach = n->cluster.health.reach;
@@ -129,6 +130,11 @@ static json_t *node_json(struct node *n, uint16_t id, const char *problem)
         json_object_set_new(j, "probation", json_string(sickness_name(r->probation.cause)));
         json_object_set_new(j, "probation_s", json_integer(r->probation.left_s));
     }
+    const struct node_host_info *host = &n->frontend.host_info;
+    if (r->has_set_aside)
+        json_object_set_new(j, "set_aside", json_string(p ? "aside-*" : host->set_aside));
+    if (!p && host->lost_writes[0])
+        json_object_set_new(j, "lost_writes", json_string(host->lost_writes));
     if (p && peer_rejection(p)) json_object_set_new(j, "rejection", json_string(peer_rejection(p)));
     if (node_replacement(n, id))
         json_object_set_new(j, "replaced_by", json_integer(node_replacement(n, id)));

@@ -190,10 +190,17 @@ def an_erasure_deletes_the_data_that_a_node_has_set_aside(env):
     node.start()
     c.wait_ready()
     expect(erasure(node)["erased_ms"] == 0)
+    requested_ms = erasure(node)["requested_ms"]
+    terminal, typed = os.openpty()
+    os.write(terminal, b"no\n")
+    declined = run([env.synod, "erase", "--at", at(node)], stdin=typed)
+    os.close(terminal), os.close(typed)
+    expect(declined.returncode == 1 and os.path.basename(aside) in declined.stdout and erasure(node)["requested_ms"] == requested_ms, declined)
     held = erase(env, node)
-    expect(held.returncode == 1 and "delete it by hand" in held.stdout, held.stdout, held.stderr)
+    expect(held.returncode == 1 and "aside-kept" in held.stdout and "delete it by hand" in held.stdout, held.stdout, held.stderr)
     shutil.rmtree(kept)
     expect(erase(env, node, "--wait").returncode == 0)
+    expect(f"an erasure deletes the old data in {aside}" in node.log_text())
     expect(not (found := traces_in(env, node)), found)
 
 
