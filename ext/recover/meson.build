@@ -1,4 +1,4 @@
-recover_lib = static_library('synod_recover', 'recovery.c', 'recovery_txns.c', 'survivor.c',
+recover_lib = static_library('synod_recover', 'recovery.c', 'recovery_txns.c', 'remnant.c', 'survivor.c',
   include_directories: root_inc, dependencies: node_dep)
 
 recover_node_lib = static_library('synod_recover_node', 'discard.c', 'discard_command.c',

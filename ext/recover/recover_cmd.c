@@ -1,8 +1,9 @@
 /* synod recover: turns the surviving data directories and the backup of a cluster that has lost a
  * majority into the first node of a new cluster (docs/how-to/recover.md). */
 #include "features/backup/archive/dispute.h"
+#include "base/advice.h"
 #include "base/date.h"
-#include "ext/recover/recovery.h"
+#include "ext/recover/remnant.h"
 #include "features/backup/archive/replay_batch.h"
 #include "features/backup/archive/sizes.h"
 #include "base/array.h"
@@ -19,6 +20,7 @@
 #include "redis/command/follow.h"
 #include "shard/key_layout.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <pwd.h>
 #include <stdlib.h>
@@ -45,6 +47,7 @@ static const char usage[] =
 struct recover {
     bool yes, dry_run, salvage, without_backup, set_aside, hold, has_hold;
     bool mix_times, has_mix_times, accept_damage;
+    log_line_fn *log; /* Set if the server recovers by itself. */
     const char *backup_id, *backup_until;
     struct server_options node;
     struct options_text text;
@@ -178,16 +181,15 @@ static const char *time_of(uint64_t ts, char out[DATE_SIZE])
     return commit_ts_ms(ts) ? date_format(commit_ts_ms(ts), DATE_EXACT, out) : "the start";
 }
 
-static bool is_empty(const struct recovery_part *p)
-{
-    return !p->uses_backup && !p->base;
-}
-
-static void print_part(const struct recovery_part *p)
+static void print_part(const struct recovery_plan *plan, const struct recovery_part *p)
 {
     char slots[16], time[DATE_SIZE];
     snprintf(slots, sizeof slots, "%u-%u", p->slot_lo, p->slot_hi - 1u);
-    if (is_empty(p))
+    const struct survivor_replica *remnant = remnant_source(plan, p->slot_lo);
+    if (recovery_part_is_empty(p) && remnant)
+        return (void)printf("  %-12s %-25s %s: ONLY THE KEYS THAT ARE STILL WHOLE\n", slots, "-",
+                            remnant->survivor->name);
+    if (recovery_part_is_empty(p))
         return (void)printf("  %-12s %-25s none: ALL THESE KEYS ARE LOST\n", slots, "-");
     printf("  %-12s %-25s %s", slots, time_of(p->to_ts, time),
            p->base ? p->base->survivor->name : "the backup");
@@ -214,8 +216,12 @@ static void print_loss(const struct recover *r)
 {
     const struct recovery_plan *plan = &r->plan;
     char cut[DATE_SIZE], newest[DATE_SIZE], why[128];
+    bool has_damage = false;
+    for (size_t i = 0; i < r->survey.count; i++)
+        has_damage |= r->survey.survivors[i]->may_have_forgotten;
     if (plan->cut_ts == RECOVERY_NO_CUT)
-        puts("\nLost: any later writes, which only the lost nodes had.");
+        printf("\nLost: any later writes, which only %s had.\n",
+               has_damage ? "damaged files or lost nodes" : "the lost nodes");
     else
         printf("\nLost: all writes after %s.\n", time_of(plan->cut_ts, cut));
     if (r->has_two_histories)
@@ -283,7 +289,8 @@ static int print_plan(const struct recover *r)
                         limit_text(plan, text, sizeof text));
     printf("\n  %-12s %-25s source\n", "slots", "recovered up to");
     for (size_t i = 0; i < plan->part_count; i++)
-        if (i < PARTS_SHOWN_MAX || is_empty(&plan->part[i])) print_part(&plan->part[i]);
+        if (i < PARTS_SHOWN_MAX || recovery_part_is_empty(&plan->part[i]))
+            print_part(plan, &plan->part[i]);
     if (plan->part_count > PARTS_SHOWN_MAX) printf("  ... %zu ranges in all\n", plan->part_count);
     print_loss(r);
     return EXIT_DONE;
@@ -339,6 +346,10 @@ static int check_input(const struct recover *r)
             if (s->survivors[i]->replica[k].record.follow_epoch & FOLLOW_STANDBY)
                 return cli_fail("this cluster is a standby, so create it again from its primary's "
                                 "backup; if that is lost too, --salvage makes it a primary");
+    if (r->log && !recover_survey_is_alone(s))
+        return cli_fail("--auto-recover has changed nothing, because the cluster may have other "
+                        "nodes; " ADVICE_REJOIN);
+    if (!r->salvage && recover_survey_check_records(s) != EXIT_DONE) return EXIT_FAILED;
     return r->accept_damage || r->salvage ? EXIT_DONE : recover_survey_check_copies(s);
 }
 
@@ -405,7 +416,7 @@ static bool write_rows(struct recover *r, struct engine *engine, struct restored
         .engine = engine, .checks_values = !r->salvage, .progress = show_replay, .ctx = r};
     struct replay_result result;
     progress_begin(&r->bar, stderr, "reading the backup");
-    bool good = recovery_replay(&r->plan, options, &result);
+    bool good = remnant_replay(&r->plan, options, &result);
     progress_end(&r->bar, true);
     if (!good) return memcpy(r->error, result.error, sizeof r->error), false;
     backup_warn_of_damage(&result, r->backup_ms);
@@ -414,7 +425,7 @@ static bool write_rows(struct recover *r, struct engine *engine, struct restored
                                    .time_ms = commit_ts_ms(ts),
                                    .now_ms = result.now_ms,
                                    .recovery = io_random(host_io(r->lock)) | 1};
-    if ((is_empty(r->plan.part) && !salvage_map(r, engine)) ||
+    if ((recovery_part_is_empty(r->plan.part) && !salvage_map(r, engine)) ||
         !restored_prepare(engine, &point, summary, r->error, sizeof r->error))
         return false;
     snprintf(r->error, sizeof r->error, "the backup is of another cluster; check --backup-id");
@@ -454,6 +465,31 @@ static int finish(struct recover *r)
     return EXIT_DONE;
 }
 
+/* Nobody has read the plan of an unattended recovery, so the node reports the loss afterwards. */
+static int note_loss(const struct recover *r)
+{
+    if (!r->log) return recover_dir_note_loss(r->node.data_dir, nullptr);
+    const struct recovery_plan *plan = &r->plan;
+    SCOPED_BUF line = {0};
+    char time[DATE_SIZE];
+    uint64_t first_ts = plan->cut_ts, last_ts = plan->newest_ts;
+    unsigned empty_slots = 0;
+    for (const struct recovery_part *p = plan->part; p < plan->part + plan->part_count; p++) {
+        empty_slots += recovery_part_is_empty(p) ? p->slot_hi - p->slot_lo : 0;
+        if (!recovery_part_is_empty(p)) first_ts = u64_min(first_ts, p->to_ts);
+    }
+    if (plan->cut_ts != RECOVERY_NO_CUT) first_ts = last_ts = plan->cut_ts;
+    buf_printf(&line, "this node recovers itself from damaged files, and loses ");
+    size_t start = line.size;
+    if (empty_slots) buf_printf(&line, "the unreadable keys of %u slots, and ", empty_slots);
+    buf_printf(&line, "all writes after %s", time_of(last_ts, time));
+    if (first_ts < last_ts)
+        buf_printf(&line, ", or in some slots after %s", time_of(first_ts, time));
+    buf_u8(&line, 0);
+    r->log(nullptr, LOG_LEVEL_ERROR, (const char *)line.data);
+    return recover_dir_note_loss(r->node.data_dir, (const char *)line.data + start);
+}
+
 static int replace_directory(struct recover *r)
 {
     char fresh[PATH_MAX];
@@ -466,6 +502,7 @@ static int replace_directory(struct recover *r)
                                        "--without-backup avoids the damage."
                                      : "");
     }
+    if (!failed) failed = note_loss(r);
     if (!failed) failed = recover_dir_commit(r->node.data_dir);
     if (failed) return fail_to_move(r, failed);
     if (!r->set_aside)
@@ -537,7 +574,8 @@ static int recover(struct recover *r, int dir_count, char **dirs)
 
 static int recover_locked(struct recover *r, int dir_count, char **dirs)
 {
-    r->lock = host_new(&(struct host_options){.data_dir = r->node.data_dir,
+    bool is_absent = r->dry_run && access(r->node.data_dir, F_OK) != 0 && errno == ENOENT;
+    r->lock = host_new(&(struct host_options){.data_dir = is_absent ? nullptr : r->node.data_dir,
                                               .read_only = r->dry_run,
                                               .backend = HOST_EPOLL},
                        r->error, sizeof r->error);
@@ -550,7 +588,7 @@ static int recover_locked(struct recover *r, int dir_count, char **dirs)
     recover_survey_deinit(&r->survey);
     backup_source_close(&r->backup);
     host_free(r->lock);
-    if (status != EXIT_DONE || r->dry_run) return status;
+    if (status != EXIT_DONE || r->dry_run || r->log) return status;
     print_next_steps(r);
     int failed = recover_dir_hold(r->node.data_dir, false);
     return failed ? fail_to_move(r, failed) : EXIT_DONE;
@@ -662,6 +700,19 @@ static int cmd_recover(int argc, char **argv)
     options_text_free(&r.text);
     return status;
 }
+
+static int recover_unattended(const struct server_options *options, log_line_fn *log)
+{
+    struct recover r = {.yes = true,
+                        .salvage = options->auto_recover == AUTO_RECOVER_SALVAGE,
+                        .log = log,
+                        .node = *options};
+    int status = become_owner(options);
+    return status == EXIT_DONE ? recover_locked(&r, 0, nullptr) : status;
+}
+
+static const struct auto_recovery unattended_recovery = {recover_unattended};
+EXTENSION_ADD(auto_recoveries, unattended_recovery);
 
 static const struct subcommand recover_subcommand = {
     "recover", cmd_recover, HELP_PROTECT,

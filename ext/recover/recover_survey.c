@@ -65,28 +65,21 @@ static void directory_free(struct directory *d)
     mem_free(d);
 }
 
-static void take_map(struct recover_survey *s, const struct directory *d)
+static void take_map(struct recover_survey *s, struct bytes rows)
 {
-    SCOPED_BUF rows = {0};
     struct ring_row row;
-    map_file_read(d->survivor.io, d->survivor.keyring, s->cluster, &rows);
-    struct reader map = reader_of(buf_bytes(&rows));
+    struct reader map = reader_of(rows);
     if (!next_row(&map, RING_ROW_SETTINGS, &row) || row.settings.epoch < s->settings.epoch) return;
     s->settings = row.settings;
     buf_clear(&s->map);
-    buf_append_bytes(&s->map, buf_bytes(&rows));
+    buf_append_bytes(&s->map, rows);
 }
 
-static int read_directory(struct recover_survey *s, struct directory *d)
+static int open_keys(const struct recover_survey *s, struct directory *d)
 {
     struct survivor *v = &d->survivor;
     struct master_keys *masters;
-    char error[sizeof d->damage] = "";
-    if (s->cluster && s->cluster != d->identity.cluster)
-        return cli_fail("'%s' and '%s' belong to different clusters; leave one out, or move this "
-                        "host's data away with `synod recover --set-aside`",
-                        directory_at(s, 0)->path, d->path);
-    s->cluster = d->identity.cluster;
+    char error[512];
     if (!key_source_load(&s->options->keys, &masters, error, sizeof error) ||
         !wal_load_keyring(v->io, masters, &v->keyring, error, sizeof error))
         return cli_fail("cannot read '%s': %s", d->path, error);
@@ -94,6 +87,46 @@ static int read_directory(struct recover_survey *s, struct directory *d)
         keyring_free(v->keyring);
         v->keyring = NULL;
     }
+    return EXIT_DONE;
+}
+
+static int fail_without_identity(const struct directory *d)
+{
+    return cli_fail("cannot read the identity file in '%s'; correct its owner, put the file back, "
+                    "or recover without that directory, after `synod recover --set-aside` if it is "
+                    "this host's",
+                    d->path);
+}
+
+/* Without an identity file, the map tells the cluster and whether the replicas' node has data. */
+static int identify(struct directory *d, struct bytes rows)
+{
+    struct ring_row row;
+    for (struct reader map = reader_of(rows); next_row(&map, RING_ROW_NODE, &row);) {
+        if (row.node.id != d->survivor.node) continue;
+        d->identity.node = row.node.id;
+        d->identity.witness = d->survivor.is_witness = row.node.witness;
+        return EXIT_DONE;
+    }
+    return fail_without_identity(d);
+}
+
+static int read_directory(struct recover_survey *s, struct directory *d)
+{
+    struct survivor *v = &d->survivor;
+    SCOPED_BUF map = {0};
+    char error[sizeof d->damage] = "";
+    if (open_keys(s, d) != EXIT_DONE) return EXIT_FAILED;
+    if (!d->identity.node) d->identity.cluster = map_file_cluster(v->io, v->keyring);
+    if (!d->identity.cluster) return fail_without_identity(d);
+    if (s->cluster && s->cluster != d->identity.cluster)
+        return cli_fail("'%s' and '%s' belong to different clusters; leave one out, or move this "
+                        "host's data away with `synod recover --set-aside`",
+                        directory_at(s, 0)->path, d->path);
+    s->cluster = d->identity.cluster;
+    map_file_read(v->io, v->keyring, s->cluster, &map);
+    v->map = buf_bytes(&map);
+    v->node = d->identity.node;
     v->is_witness = d->identity.witness;
     struct store_opening store = store_read(v->io, d->path, v->keyring, error, sizeof error);
     char *remedy = strstr(error, "; "); /* It is meant for a node that starts. */
@@ -107,8 +140,17 @@ static int read_directory(struct recover_survey *s, struct directory *d)
             "without it, leave it out; if it is this host's, first run `synod recover "
             "--set-aside`.",
             d->path, error);
-    take_map(s, d);
-    return EXIT_DONE;
+    take_map(s, v->map);
+    return d->identity.node ? EXIT_DONE : identify(d, v->map);
+}
+
+/* The map stands in for a lost identity file. */
+static bool has_node(const char *dir, unsigned lane)
+{
+    char path[PATH_MAX], map[PATH_MAX + 8];
+    lanes_directory(dir, lane, path);
+    snprintf(map, sizeof map, "%s/ring", path);
+    return access(map, F_OK) == 0 || lanes_has_directory(dir, lane);
 }
 
 static int add_lane(struct recover_survey *s, const char *dir, unsigned lane, struct host *host)
@@ -123,13 +165,13 @@ static int add_lane(struct recover_survey *s, const char *dir, unsigned lane, st
             error, sizeof error);
     d->survivor.name = d->path;
     d->survivor.io = host ? host_io(host) : NULL;
+    enum identity_result identity =
+        host ? identity_load(host_io(host), &d->identity) : IDENTITY_E_IO;
+    if (identity != IDENTITY_FOUND) d->identity = (struct identity){.bootstrapped = true};
     if (!host)
         status = cli_fail("%s", error);
-    else if (identity_load(d->survivor.io, &d->identity) != IDENTITY_FOUND)
-        status = cli_fail("cannot read the identity file in '%s'; correct its owner, or recover "
-                          "without that directory, after `synod recover --set-aside` if it is this "
-                          "host's",
-                          d->path);
+    else if (identity == IDENTITY_E_IO)
+        status = fail_without_identity(d);
     else if (d->identity.bootstrapped)
         status = read_directory(s, d);
     if (status != EXIT_DONE || !d->identity.bootstrapped) return directory_free(d), status;
@@ -142,12 +184,12 @@ int recover_survey_add(struct recover_survey *s, const char *dir, struct host *h
 {
     int status = EXIT_DONE;
     size_t first = s->count;
-    if (!host && !lanes_has_directory(dir, 0))
+    if (!host && !has_node(dir, 0))
         return cli_fail("cannot use '%s' as a node's data directory: its identity file: %s; check "
                         "the path, and give the directory the same owner as this host's",
                         dir, strerror(errno));
     for (unsigned lane = 0; status == EXIT_DONE && lane < RING_LANES_MAX; lane++)
-        if (lanes_has_directory(dir, lane)) status = add_lane(s, dir, lane, lane ? NULL : host);
+        if (has_node(dir, lane)) status = add_lane(s, dir, lane, lane ? NULL : host);
     for (size_t i = first; i < s->count; i++)
         ((struct directory *)s->survivors[i])->is_copy = !host;
     if (status == EXIT_DONE && !host && s->count == first)
@@ -167,6 +209,28 @@ int recover_survey_check_copies(const struct recover_survey *s)
                         d->path, d->damage[0] ? d->damage : "a part of its log is missing");
     }
     return EXIT_DONE;
+}
+
+int recover_survey_check_records(const struct recover_survey *s)
+{
+    for (size_t i = 0; i < s->count; i++)
+        if (s->survivors[i]->lacks_records)
+            return cli_fail(
+                "the records of the replicas in '%s' are unreadable, so no state of its "
+                "rows can be proved; nothing was changed. Add --salvage to use those "
+                "rows, or recover without that directory, after `synod recover "
+                "--set-aside` if it is this host's",
+                s->survivors[i]->name);
+    return EXIT_DONE;
+}
+
+bool recover_survey_is_alone(const struct recover_survey *s)
+{
+    struct ring_row row;
+    unsigned nodes = 0;
+    for (struct reader map = reader_of(buf_bytes(&s->map)); next_row(&map, RING_ROW_NODE, &row);)
+        nodes += row.node.state != RING_NODE_REMOVED;
+    return nodes == 1 && s->count == 1;
 }
 
 void recover_survey_deinit(struct recover_survey *s)
@@ -381,7 +445,9 @@ void recover_survey_print(const struct recover_survey *s)
                d->path);
         if (d->survivor.unreadable_count)
             printf("; %u slots are unreadable", d->survivor.unreadable_count);
-        puts(d->survivor.log_is_damaged ? "; its log is damaged, and is used up to there" : "");
+        puts(d->survivor.log_is_damaged
+                 ? "; its log is damaged, and is used up to the first lost write"
+                 : "");
         if (d->damage[0]) printf("          damaged: %s\n", d->damage);
     }
     for (struct reader map = reader_of(buf_bytes(&s->map)); next_row(&map, RING_ROW_NODE, &row);)

@@ -27,6 +27,11 @@ void recover_survey_deinit(struct recover_survey *s);
  * survivors, because it may be a copy that was interrupted. */
 int recover_survey_check_copies(const struct recover_survey *s);
 
+/* Fails if a survivor lacks its records, and so suits only a salvage. */
+int recover_survey_check_records(const struct recover_survey *s);
+/* Returns true if the map proves that the only survivor was the cluster's only node. */
+bool recover_survey_is_alone(const struct recover_survey *s);
+
 /* Probes the peer addresses of the members and the seeds. Fails if a new cluster runs at one. */
 int recover_survey_probe(struct recover_survey *s);
 /* The next two functions use the answers. This one tells whether every group has a majority. */

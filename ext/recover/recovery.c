@@ -324,25 +324,32 @@ static bool add_log(const struct recovery_plan *plan, size_t first, struct repla
     return good;
 }
 
+struct sources {
+    const struct recovery_plan *plan;
+    const struct replay_supplement *more; /* may be NULL */
+};
+
 static bool add_survivors(const void *ctx, struct replay *r, char *error)
 {
-    const struct recovery_plan *plan = ctx;
+    const struct sources *from = ctx;
+    const struct recovery_plan *plan = from->plan;
     for (const struct recovery_part *p = plan->part; p < plan->part + plan->part_count; p++)
         if (p->base && !replay_add_rows(r, p->base->survivor->name, p->base->survivor->engine,
                                         p->slot_lo, p->slot_hi, p->base->record.now_ms))
             return false;
     for (size_t i = 0; i < plan->part_count; i++)
         if (plan->part[i].log && !add_log(plan, i, r, error)) return false;
-    return true;
+    return !from->more || from->more->run(from->more->ctx, r, error);
 }
 
 bool recovery_replay(const struct recovery_plan *plan, struct replay_options options,
                      struct replay_result *result)
 {
     bool skips[ARCHIVE_SLOTS];
+    struct sources from = {plan, options.supplement};
     options.catalog = NULL;
     options.to_ms = plan->input.backup_ms;
-    options.supplement = &(struct replay_supplement){skips, add_survivors, plan};
+    options.supplement = &(struct replay_supplement){skips, add_survivors, &from};
     for (const struct recovery_part *p = plan->part; p < plan->part + plan->part_count; p++) {
         memset(skips + p->slot_lo, !p->uses_backup, (size_t)(p->slot_hi - p->slot_lo));
         if (p->uses_backup) options.catalog = plan->input.catalog;

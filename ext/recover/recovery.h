@@ -47,6 +47,11 @@ struct recovery_part {
     uint64_t from_ts, to_ts;
 };
 
+static inline bool recovery_part_is_empty(const struct recovery_part *p)
+{
+    return !p->uses_backup && !p->base;
+}
+
 struct recovery_plan {
     struct recovery_input input;
     bool is_possible; /* If it is false, some slot has no base for the cut, and there are no parts.
@@ -70,7 +75,7 @@ bool recovery_plan(const struct recovery_input *input, struct recovery_plan *pla
 void recovery_plan_deinit(struct recovery_plan *plan);
 
 /* Runs replay_run for a plan that is possible. The plan replaces the catalog and the time of
- * `options`, which must have an engine and no layout. */
+ * `options`, which must have an engine and no layout. Their supplement, if any, runs last. */
 bool recovery_replay(const struct recovery_plan *plan, struct replay_options options,
                      struct replay_result *result);
 

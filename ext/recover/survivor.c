@@ -1,6 +1,8 @@
 #include "ext/recover/survivor.h"
 
 #include "base/array.h"
+#include "paxos/msg.h"
+#include "ring/ring.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 
@@ -32,6 +34,8 @@ static void note_config(struct survivor_replica *r, struct bytes encoded)
     struct paxos_config config = {0}; /* A malformed one has no members, and so proves nothing. */
     (void)paxos_config_decode(encoded, &config);
     buf_append(&r->configs, &config, sizeof config);
+    for (const struct paxos_member *m = config.member; m < config.member + config.count; m++)
+        if (m->replica == r->record.replica && !r->survivor->node) r->survivor->node = m->node;
 }
 
 static void add_replica(void *ctx, const struct shard_record *record)
@@ -43,7 +47,9 @@ static void add_replica(void *ctx, const struct shard_record *record)
     note_config(&s->replica[s->count], record->config);
     s->replica[s->count].record.holes = (struct bytes){0};
     s->replica[s->count++].record.config = (struct bytes){0};
+    uint32_t known = s->unreadable_count;
     note_holes(s, record);
+    s->replica[s->count - 1].has_holes = s->unreadable_count > known;
 }
 
 static int compare_group(const void *group, const void *replica)
@@ -51,6 +57,35 @@ static int compare_group(const void *group, const void *replica)
     uint32_t a = *(const uint32_t *)group,
              b = ((const struct survivor_replica *)replica)->record.group;
     return (a > b) - (a < b);
+}
+
+static int compare_replicas(const void *a, const void *b)
+{
+    return compare_group(&((const struct survivor_replica *)a)->record.group, b);
+}
+
+/* A learner may lack a part of its rows. */
+static bool list_from_map(struct survivor *s)
+{
+    struct ring_row row;
+    while (s->count) buf_deinit(&s->replica[--s->count].configs);
+    for (struct reader map = reader_of(s->map);
+         reader_remaining(&map) && ring_row_decode(reader_blob(&map), &row);) {
+        if (row.type != RING_ROW_GROUP || row.group.state != RING_GROUP_SERVING) continue;
+        const struct ring_group *g = &row.group;
+        int at = paxos_config_member(&g->config, s->node);
+        if (at < 0 || g->config.member[at].role == PAXOS_LEARNER) continue;
+        SCOPED_BUF config = {0};
+        paxos_config_encode(&g->config, &config);
+        add_replica(s, &(struct shard_record){.group = g->id,
+                                              .state = SHARD_LIVE,
+                                              .replica = g->config.member[at].replica,
+                                              .slot_lo = g->slot_lo,
+                                              .slot_hi = g->slot_hi,
+                                              .config = buf_bytes(&config)});
+    }
+    if (s->count) qsort(s->replica, s->count, sizeof *s->replica, compare_replicas);
+    return s->lacks_records = s->count;
 }
 
 static struct survivor_replica *find_replica(const struct survivor *s, uint32_t group)
@@ -62,10 +97,12 @@ static struct survivor_replica *find_replica(const struct survivor *s, uint32_t 
 static void add_entry(void *ctx, const struct wal_location *location, uint64_t lsn,
                       const struct wal_record *w)
 {
-    struct survivor_replica *r = w->type == WAL_ENTRY ? find_replica(ctx, w->group) : NULL;
+    struct survivor_replica *r = find_replica(ctx, w->group);
     struct entry_value value = {0};
     struct effect first = {0};
     if (!r || r->record.replica != w->replica) return;
+    r->chosen = u64_max(r->chosen, w->chosen);
+    if (w->type != WAL_ENTRY) return;
     if (w->entry.kind == PAXOS_CONFIG && w->entry.position > r->record.applied)
         note_config(r, w->value);
     bool is_data = w->entry.kind == PAXOS_DATA && entry_value_decode(w->value, &value);
@@ -161,16 +198,38 @@ static size_t chain_forward(struct survivor_replica *r, size_t begin)
     return end;
 }
 
+/* Places the base before the longest chain that leads to the newest leader's last entry. The rows
+ * may have some of its entries already. Applying those again does no harm, because effects replace
+ * whole rows. */
+static void assume_base(struct survivor_replica *r)
+{
+    struct shard_record *base = &r->record;
+    for (size_t i = 0; i < r->count; i++)
+        if (r->log[i].id.origin >= base->last_valid.origin) base->last_valid = r->log[i].id;
+    for (size_t i = r->count; i-- > 0;) {
+        const struct survivor_entry *e = &r->log[i];
+        if (!is_same(e->id, base->last_valid)) continue;
+        if (e->ts) base->commit_ts = e->ts;
+        if (!e->ts || e->change.op) break;
+        base->commit_ts--;
+        base->last_valid = e->base;
+    }
+    base->applied = base->last_valid.position;
+}
+
 static void chain(struct survivor_replica *r)
 {
     size_t applied = 0;
+    uint64_t last = r->record.applied;
+    for (size_t i = 0; i < r->count; i++) last = u64_max(last, r->log[i].id.position);
     drop_overwritten(r);
+    if (r->survivor->lacks_records) assume_base(r);
     while (applied < r->count && r->log[applied].id.position <= r->record.applied) applied++;
     size_t first = chain_backward(r, applied);
     r->count = chain_forward(r, applied) - first;
     r->in_base = applied - first;
     if (first) memmove(r->log, r->log + first, r->count * sizeof *r->log);
-    r->is_behind |= r->survivor->log_is_damaged;
+    r->is_behind |= r->survivor->log_is_damaged || r->chosen > last;
 }
 
 /* The log of a split's child continues from the SPLIT entry, which only the parent has. */
@@ -216,11 +275,13 @@ static void find_unreadable(struct survivor *s, const struct shard_record *r)
 
 bool survivor_open(struct survivor *s, char *error, size_t error_size)
 {
-    if (!shard_list(s->engine, add_replica, s, error, error_size)) return false;
-    enum wal_open_result result =
-        scan_run(&s->scan, s->io, s->keyring, &(struct scan_sink){.record = add_entry, .ctx = s});
+    if (!shard_list(s->engine, add_replica, s, error, error_size) && !list_from_map(s))
+        return false;
+    struct scan_sink sink = {.record = add_entry, .ctx = s};
+    enum wal_open_result result = scan_run(&s->scan, s->io, s->keyring, &sink);
     s->log_is_damaged = result == WAL_E_CORRUPT || !s->scan.count;
-    if (result != WAL_OPENED && result != WAL_E_CORRUPT) {
+    if (result == WAL_E_CORRUPT) result = scan_past_damage(&s->scan, &sink);
+    if (result != WAL_OPENED) {
         snprintf(error, error_size, "%s", s->scan.message);
         return false;
     }

@@ -36,10 +36,12 @@ struct survivor_replica {
     struct survivor_entry *log;
     size_t count, capacity, in_base;
     uint64_t from_ts, end_ts;
+    uint64_t chosen;            /* the highest position that the WAL records as chosen */
     struct paxos_id start, end; /* the entries at those timestamps, if they are known */
     /* struct paxos_config: the members of the base, and all later ones that the WAL has. */
     struct buf configs;
     bool is_whole;    /* the log begins with the group */
+    bool has_holes;   /* some rows of the base are out of date (store/layers.h) */
     bool has_changes; /* a split or merge follows the base */
     bool is_behind;   /* the directory shows that the group had entries after end_ts */
 };
@@ -51,19 +53,25 @@ struct survivor {
     struct keyring *keyring;
     struct engine *engine;
     bool is_witness;
+    uint16_t node;    /* 0 if it is unknown; survivor_open then takes it from a replica */
+    struct bytes map; /* as from map_file_read; may be empty, and is needed only by survivor_open */
     bool may_have_forgotten; /* The directory was set back or is incomplete. */
 
     struct survivor_replica *replica; /* by ascending group id */
     uint32_t count, capacity;
     bool unreadable[ARCHIVE_SLOTS];
     uint32_t unreadable_count;
-    bool log_is_damaged; /* the logs end at the damage, which scan.message describes */
+    bool log_is_damaged; /* a log ends at its first lost entry; scan.message describes the damage */
+    /* The replicas' records are unreadable, so their slots are those of the map, and their bases
+     * are taken to precede the whole log. Only a salvage may use such a survivor. */
+    bool lacks_records;
     struct scan scan;
     struct buf record;
 };
 
-/* Reads the WAL and every row. Damaged rows or logs are no error. Returns false with a message if
- * the replicas cannot be listed, or a log file cannot be read. Call survivor_close in any case. */
+/* Reads the WAL and every row. Damaged rows, records or logs are no error. Returns false with a
+ * message if the replicas cannot be listed, or a log file cannot be read. Call survivor_close in
+ * any case. */
 bool survivor_open(struct survivor *s, char *error, size_t error_size);
 void survivor_close(struct survivor *s);
 

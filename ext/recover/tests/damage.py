@@ -1,0 +1,365 @@
+#!/usr/bin/env python3
+"""Each kind of file in a data directory, with each kind of harm.
+
+For each pair, the node is started three times, and every tool is run. Neither a refused start nor a
+tool that inspects may change a file. Each refusal must name a remedy, which the test follows, and
+every key that is still readable must then have its value.
+
+The kinds come from the files that a node has written, so a new one is covered at once.
+
+Usage: damage.py SYNOD
+"""
+import itertools
+import json
+import pathlib
+import random
+import re
+import shutil
+import zlib
+
+from advice import remedy
+from harness import Err, expect, main, run, scenario, until
+
+EPOLL = ("epoll",)
+BLOCK = 4096
+HARMS = ("missing", "empty", "cut short", "zeroed at its end", "flipped", "older")
+ENCRYPTED_KINDS = ("keys", "ring", "log", "engine/CURRENT", "engine/MANIFEST-N", "engine/ingest/MANIFEST-N", "rows", "records")
+
+
+def value(key):
+    return random.Random(key).randbytes(80000 if key.startswith("large") else 500)
+
+
+def used_bytes(path):
+    return len(path.read_bytes().rstrip(b"\0"))
+
+
+def files_of(folder):
+    """The lock file only names the last process, and .new-* are files of zeros that a kill has left."""
+    return {str(p.relative_to(folder)): (p.stat().st_size, zlib.crc32(p.read_bytes()))
+            for p in pathlib.Path(folder).rglob("*") if p.is_file() and p != pathlib.Path(folder, "LOCK") and not p.name.startswith(".new-")}
+
+
+def kind_of(folder, name):
+    path = folder / name
+    if name.startswith("log-"):
+        return "log" if used_bytes(path) else "spare log"
+    if name.endswith(".sst"):
+        return "records" if path.stat().st_size < 2500 else "rows"
+    return re.sub(r"\d+", "N", name)
+
+
+class Subject:
+    """A stopped node whose keys are in three places: only in the store, in the store and the log, and
+    only in the log. `older` is a copy of its directory from before most of them.
+    """
+
+    def __init__(self, env, encrypted=False, nodes=1, groups=1):
+        self.env, self.encrypted, self.cluster = env, encrypted, env.cluster(nodes=nodes, groups=groups, log_mib=8)
+        self.node, self.keys, self.log_end = self.cluster.nodes[-1], [], {}
+        self.dir = pathlib.Path(self.node.dir)
+        self.older, self.intact = (self.dir.with_name(name) for name in ("older", "intact"))
+        key_file = self.dir.with_name("master.key")
+        key_file.write_text(env.rng.randbytes(32).hex())
+        key_file.chmod(0o600)
+        self.key_options = ["--encryption-key-file", str(key_file)] * encrypted
+        for n in self.cluster.nodes:
+            n.extra = ["--profile", "small", *self.key_options]
+        self.cluster.up()
+        self.write("old", 20), self.erase(), self.node.kill()
+        shutil.copytree(self.dir, self.older)
+        self.serve("--store-scale", "1024")
+        self.write("stored", 60), self.erase()
+        self.erased_files = {p.name for p in self.dir.glob("engine/*.sst")}
+        self.write("flushed", 30), self.flush("large")
+        self.flushed_end = self.log_bytes()
+        self.node.kill()
+        self.serve()
+        for i in range(12):
+            self.write(f"logged{i}", 1)
+            self.log_end[self.keys[-1]] = self.log_bytes()
+        self.cluster.down() if nodes == 1 else self.node.kill()
+        shutil.copytree(self.dir, self.intact)
+        self.kinds = {}
+        for name in sorted(files_of(self.intact)):
+            self.kinds.setdefault(kind_of(self.intact, name), []).append(name)
+        self.kinds["engine"] = ["engine"]
+        expect({"identity", "log", "spare log", "rows", "records", "engine/MANIFEST-N"} <= set(self.kinds), self.kinds)
+
+    def write(self, name, count):
+        for key in (f"{name}:{i}" for i in range(count)):
+            expect(self.cluster.execute("SET", key, value(key)) == b"OK")
+            self.keys.append(key)
+
+    def flush(self, name):
+        """With --store-scale 1024, one large value fills the memtable."""
+        self.write(name, 1)
+        until(30, "the memtable is flushed", lambda: int(re.search(rb"\nmemtable_bytes:(\d+)", self.node.do("INFO", "everything"))[1]) < 60000)
+
+    def log_bytes(self):
+        return max(map(used_bytes, self.dir.glob("log-*")))
+
+    def synod(self, *args):
+        done = run([self.env.synod, *map(str, args)], timeout=120)
+        expect(done.returncode in (0, 1) and "crash report" not in done.stderr, done)
+        return done
+
+    def admin(self, *args):
+        return self.synod(*args, "--at", f"{self.node.host}:{self.node.port}")
+
+    def erase(self):
+        expect(self.admin("erase", "--wait").returncode == 0)
+
+    def recover(self, *options):
+        return self.synod("recover", "--data", self.dir, *self.key_options, *options)
+
+    def start(self, *options):
+        """Returns the node's refusal, or None once it serves or has reported that it lacks slot 0."""
+        self.log_start = len(self.node.log_text())
+        self.node.start(*options)
+        until(60, "the node serves or exits", pause=0.01, check=lambda: not self.node.alive() or self.lacks_slot_0() or
+              not re.match("LOADING|TRYAGAIN|CLUSTERDOWN", str(self.node.do("EXISTS", "logged0:0", timeout=1))))
+        if self.node.alive():
+            return None
+        said = self.node.log_text()[self.log_start:]
+        expect(self.node.process.returncode == 1 and "crash report" not in said, said)
+        return said.strip().splitlines()[-1]
+
+    def lacks_slot_0(self):
+        """That slot has the cluster map, without which the node serves no key."""
+        return re.search(r"no replica can read some keys of the slots 0\b.*`synod repair`", self.node.log_text()[self.log_start:])
+
+    def serve(self, *options):
+        expect(not (refusal := self.start(*options)), refusal)
+
+    def served(self):
+        """Returns {key: reply} for the keys that lack their value. No key may have another one."""
+        wrong = {key: reply for key in self.keys if (reply := self.cluster.execute("GET", key, node=self.node)) != value(key)}
+        expect(all(r is None or isinstance(r, Err) and r.startswith("IOERR") for r in wrong.values()), wrong)
+        return wrong
+
+    def cells(self):
+        """An SST is never rewritten, and the only harm to an empty file is to remove it."""
+        for kind, harm in itertools.product(self.kinds, HARMS):
+            path = self.intact / self.kinds[kind][0]
+            applies = (harm == "older" if kind == "engine" else path.stat().st_size and (harm != "older" or self.older_file(kind)))
+            if applies or harm == "missing" and kind != "engine":
+                yield kind, harm
+
+    def older_file(self, kind):
+        names = [name for name in files_of(self.older) if kind_of(self.older, name) == kind and kind not in ("rows", "records")]
+        return names and self.older / max(names)
+
+    def harm(self, kind, harm):
+        """Sets up the directory. Returns the harmed file, and the range of its bytes that are lost."""
+        rng = random.Random(f"{self.env.options.seed} {kind} {harm}")
+        self.node.kill()
+        shutil.rmtree(self.dir)
+        shutil.copytree(self.intact, self.dir)
+        path = self.dir / rng.choice(self.kinds[kind])
+        if kind == "engine":
+            shutil.rmtree(path)
+            shutil.copytree(self.older / "engine", path)
+            return path, range(0)
+        data = bytearray(path.read_bytes())
+        size, used = len(data), used_bytes(path) or len(data)
+        end = used - rng.randint(1, min(used, 10 * BLOCK if kind == "log" else 200)) if used else 0
+        lost = range(size)
+        match harm:
+            case "missing":
+                path.unlink()
+                return path, lost
+            case "empty":
+                data.clear()
+            case "cut short":
+                data, lost = data[:end], range(end, size)
+            case "zeroed at its end":
+                data, lost = data[:end].ljust(size, b"\0"), range(end, size)
+            case "flipped":
+                at = rng.choice([i for i in range(used) if data[i]] if used < size and any(data[:used]) else range(used))
+                data[at] ^= 1 << rng.randrange(8)
+                lost = range(at, at + 1)
+            case "older":
+                data = self.older_file(kind).read_bytes()
+        path.write_bytes(data)
+        return path, lost
+
+    def may_lose(self, kind, path, lost):
+        """Returns the keys whose only copy is harmed, or which the harmed bytes may have changed."""
+        stored = {key for key in self.keys if key not in self.log_end}
+        if kind == "log":
+            start = 0 if self.encrypted and lost.start < BLOCK else self.flushed_end
+            return {key for key, end in self.log_end.items() if lost.start < end and lost.stop > start}
+        if kind == "engine":
+            return {key for key in self.keys if not key.startswith("old")}
+        if kind == "rows":
+            return {key for key in stored if path.name not in self.erased_files or key.startswith(("old", "stored"))}
+        return set()
+
+
+def inspect(s):
+    """Runs the tools that only read."""
+    before = files_of(s.dir), (s.dir / "LOCK").read_bytes()
+    s.synod("check", *s.node.command()[2:])
+    s.synod("log", "check", s.dir, *s.key_options)
+    s.synod("group", "recover", s.dir, *s.key_options)
+    s.recover("--dry-run")
+    expect((files_of(s.dir), (s.dir / "LOCK").read_bytes()) == before, "a tool has changed a file")
+
+
+def follow(s, refusal, path):
+    """Does what the refusal says. Returns false if only the intact file helps."""
+    expect("`synod recover" in refusal or re.search("put .*back", refusal), refusal)
+    before = files_of(s.dir)
+    plan, done = s.recover("--dry-run"), s.recover("--yes")
+    expect(done.returncode == plan.returncode, plan, done)
+    if done.returncode and "--salvage" in done.stderr:
+        expect(files_of(s.dir) == before, "a refused recovery has changed a file")
+        done = s.recover("--yes", "--salvage")
+    if done.returncode:
+        expect(re.search("put .*back", done.stderr) and files_of(s.dir) == before, done)
+        shutil.copy(s.intact / path.relative_to(s.dir), path)
+        return False
+    kept = files_of(s.dir) | files_of(s.dir / "aside-recovery-1")
+    expect(before.items() <= kept.items(), "the recovery has not kept", dict(before.items() - kept.items()))
+    return True
+
+
+def check_cell(s, kind, harm):
+    path, lost = s.harm(kind, harm)
+    harmed, refusals = files_of(s.dir), []
+    for _ in range(3):
+        refusals.append(s.start())
+        s.node.kill()
+    expect(all(refusals) or not any(refusals), refusals)
+    expect(not refusals[0] or files_of(s.dir) == harmed, "a refused start has changed", harmed.items() ^ files_of(s.dir).items())
+    inspect(s)
+    recovered = refusals[0] and follow(s, refusals[0], path)
+    if not refusals[0]:
+        before = files_of(s.dir)
+        expect(s.recover("--yes").returncode == 1 and files_of(s.dir) == before, "a node that starts needs no recovery:", before.items() ^ files_of(s.dir).items())
+    expect(recovered or not refusals[0] or kind == "keys", "only the intact file helps:", refusals[0])
+    s.serve()
+    if s.lacks_slot_0() and (refusal := s.admin("repair", "--accept-loss", "--yes")).returncode:
+        s.node.kill()
+        recovered = follow(s, refusal.stderr, path)
+        s.serve()
+    absent = s.served()
+    expect(set(absent) <= s.may_lose(kind, path, lost), len(absent), "keys are lost, such as", next(iter(absent), None))
+    expect(recovered or all(absent.values()), "keys have disappeared without a refusal:", list(absent))
+    expect(not recovered or "aside-recovery-1" in s.admin("status").stdout, "status does not name the old files")
+    repair = s.admin("repair", "--accept-loss", "--yes")
+    expect(set(s.served()) <= set(absent), "the repair has lost readable keys:", repair)
+
+
+def check_cells(s, cells):
+    failures = []
+    for kind, harm in cells:
+        try:
+            check_cell(s, kind, harm)
+        except AssertionError as error:
+            failures.append(f"{kind}, {harm}: {str(error)[:900]}")
+    expect(not failures, "\n    ".join(failures))
+
+
+@scenario(limit=120, backends=EPOLL, tag="ci")
+def a_sample_of_harmed_files_costs_no_readable_key(env):
+    s = Subject(env)
+    check_cells(s, env.rng.sample([c for c in s.cells() if c[0] in (*ENCRYPTED_KINDS, "identity")], 5))
+
+
+@scenario(limit=900, backends=EPOLL, tag="slow")
+def no_harm_to_any_file_costs_a_readable_key(env):
+    s = Subject(env)
+    check_cells(s, s.cells())
+
+
+@scenario(limit=600, backends=EPOLL, tag="slow")
+def no_harm_to_an_encrypted_file_costs_a_readable_key(env):
+    s = Subject(env, encrypted=True)
+    check_cells(s, [cell for cell in s.cells() if cell[0] in ENCRYPTED_KINDS])
+
+
+@scenario(limit=120, backends=EPOLL, real_timers=True)
+def a_damaged_member_of_a_cluster_rejoins_as_its_refusal_says(env):
+    s = Subject(env, nodes=3)
+    s.harm("engine", "older")
+    expect("`synod recover --set-aside`" in s.start())
+    expect("no majority is lost" in s.recover("--yes").stderr and s.recover("--set-aside").returncode == 0)
+    s.serve()
+    expect(not s.served())
+    first = s.cluster.nodes[0]
+    until(30, "another node's status names the old files", lambda: "aside-recovery-1" in s.synod("status", "--at", f"{first.host}:{first.port}").stdout)
+
+
+@scenario(limit=120, backends=EPOLL)
+def a_salvage_keeps_the_whole_values_of_the_slots_of_a_lost_file_and_no_others(env):
+    s = Subject(env)
+    s.serve()
+    members = [value(f"member{i}")[:200] for i in range(100)]
+    for name in ("{z}torn", "{z}whole"):
+        s.node.do("SADD", name, *members)
+        s.node.do("SET", f"{name}-text", "x" * 200000, "EX", 5000)
+        s.node.do("SETRANGE", f"{name}-text", 0, "x")  # divides the string into chunks
+        if name == "{z}torn":
+            s.erase()
+    s.node.do("SADD", "{z}torn", "later")
+    s.node.do("SETRANGE", "{z}torn-text", 199999, "yz")
+    s.node.kill()
+    max(s.dir.glob("engine/*.sst"), key=lambda p: p.stat().st_size).unlink()
+    done = s.recover("--yes", "--salvage")
+    expect("ONLY THE KEYS THAT ARE STILL WHOLE" in done.stdout, done)
+    s.serve()
+    expect((keys := sorted(s.node.do("KEYS", "{z}*"))) == [b"{z}whole", b"{z}whole-text"], keys)
+    expect(set(s.node.do("SMEMBERS", "{z}whole")) == set(members) and s.node.do("GET", "{z}whole-text") == b"x" * 200000)
+    expect(0 < s.node.do("TTL", "{z}whole-text") <= 5000)
+
+
+@remedy("set-aside")
+def files_that_a_short_manifest_lacks_are_kept_until_the_operator_deletes_them(env, advice):
+    s = Subject(env)
+    s.serve("--store-scale", "1024")
+    s.flush("large-last"), s.node.kill()
+    (manifest,) = s.dir.glob("engine/MANIFEST-*")
+    before = {p.read_bytes() for p in s.dir.glob("engine/*.sst")}
+    manifest.write_bytes(manifest.read_bytes()[:-20])
+    s.serve()
+    (aside,) = s.dir.glob("aside-*")
+    expect(not s.served() and aside.name in s.admin("status").stdout)
+    expect((kept := {p.read_bytes() for p in aside.glob("engine/*.sst")}) and kept <= before)
+    advice.expect(s.node, "delete the folder")
+    expect(aside.name in advice.finding["detail"])
+    shutil.rmtree(aside)
+
+
+@remedy("self-recovered")
+def a_device_recovers_by_itself_and_reports_its_loss_until_the_old_files_are_deleted(env, advice):
+    s = Subject(env)
+    path, _ = s.harm("log", "older")
+    data = bytearray((s.intact / path.name).read_bytes())
+    at = s.log_end["logged8:0"] // BLOCK * BLOCK
+    data[at - BLOCK:at + BLOCK] = bytes(2 * BLOCK)
+    path.write_bytes(data)
+    expect("`synod recover`" in s.start())
+    s.serve("--auto-recover", "yes")
+    expect({"logged8:0"} <= set(s.served()) <= {f"logged{i}:0" for i in range(7, 12)})
+    s.node.kill()
+    s.serve("--auto-recover", "yes")
+    expect("has lost all writes after" in s.admin("status").stdout)
+    advice.expect(s.node, "delete the folder")
+    expect(advice.finding["severity"] == "warning" and "all writes after" in json.dumps(advice.finding))
+    (aside,) = s.dir.glob("aside-*")
+    shutil.rmtree(aside)
+
+
+@scenario(limit=120, backends=EPOLL, real_timers=True)
+def a_node_that_had_peers_never_recovers_by_itself(env):
+    s = Subject(env, nodes=3)
+    s.cluster.kill_all()
+    s.harm("engine/CURRENT", "missing")
+    before, s.node.start_args = files_of(s.dir), []
+    expect("other nodes" in s.start("--auto-recover", "salvage") and files_of(s.dir) == before)
+
+
+if __name__ == "__main__":
+    main()
