@@ -394,19 +394,39 @@ static bool can_vote(const struct recover_survey *s, const struct probes *all, u
            !d->survivor.unreadable_count;
 }
 
+static bool has_majority(const struct recover_survey *s, const struct probes *all,
+                         const struct paxos_config *c)
+{
+    unsigned voters = 0, left = 0;
+    for (const struct paxos_member *m = c->member; m < c->member + c->count; m++) {
+        voters += m->role != PAXOS_LEARNER;
+        left += m->role != PAXOS_LEARNER && can_vote(s, all, m->node);
+    }
+    return 2 * left > voters;
+}
+
+/* Without a map, the newest members that each replica knows must do. */
+static bool replicas_have_majorities(const struct recover_survey *s, const struct probes *all)
+{
+    bool is_served[ARCHIVE_SLOTS] = {};
+    for (size_t i = 0; i < s->count; i++)
+        for (uint32_t k = 0; k < s->survivors[i]->count; k++) {
+            const struct survivor_replica *r = &s->survivors[i]->replica[k];
+            struct paxos_config newest;
+            memcpy(&newest, r->configs.data + r->configs.size - sizeof newest, sizeof newest);
+            if (has_majority(s, all, &newest))
+                memset(is_served + r->record.slot_lo, true, r->record.slot_hi - r->record.slot_lo);
+        }
+    return !memchr(is_served, false, sizeof is_served);
+}
+
 static bool has_all_majorities(const struct recover_survey *s, const struct probes *all)
 {
     struct ring_row row;
-    for (struct reader map = reader_of(buf_bytes(&s->map)); next_row(&map, RING_ROW_GROUP, &row);) {
-        const struct paxos_config *c = &row.group.config;
-        unsigned voters = 0, left = 0;
-        for (const struct paxos_member *m = c->member; m < c->member + c->count; m++) {
-            voters += m->role != PAXOS_LEARNER;
-            left += m->role != PAXOS_LEARNER && can_vote(s, all, m->node);
-        }
-        if (row.group.state == RING_GROUP_SERVING && 2 * left <= voters) return false;
-    }
-    return s->map.size;
+    for (struct reader map = reader_of(buf_bytes(&s->map)); next_row(&map, RING_ROW_GROUP, &row);)
+        if (row.group.state == RING_GROUP_SERVING && !has_majority(s, all, &row.group.config))
+            return false;
+    return s->map.size || replicas_have_majorities(s, all);
 }
 
 enum recover_majority recover_survey_majority(const struct recover_survey *s)

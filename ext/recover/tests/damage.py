@@ -198,13 +198,14 @@ class Subject:
 
 
 def inspect(s):
-    """Runs the tools that only read."""
+    """Runs the tools that only read, and returns the result of the dry run."""
     before = files_of(s.dir), (s.dir / "LOCK").read_bytes()
     s.synod("check", *s.node.command()[2:])
     s.synod("log", "check", s.dir, *s.key_options)
     s.synod("group", "recover", s.dir, *s.key_options)
-    s.recover("--dry-run")
+    plan = s.recover("--dry-run")
     expect((files_of(s.dir), (s.dir / "LOCK").read_bytes()) == before, "a tool has changed a file")
+    return plan
 
 
 def follow(s, refusal, path):
@@ -228,16 +229,17 @@ def follow(s, refusal, path):
 def check_cell(s, kind, harm):
     path, lost = s.harm(kind, harm)
     harmed, refusals = files_of(s.dir), []
+    plan = inspect(s)
     for _ in range(3):
         refusals.append(s.start())
         s.node.kill()
     expect(all(refusals) or not any(refusals), refusals)
     expect(not refusals[0] or files_of(s.dir) == harmed, "a refused start has changed", harmed.items() ^ files_of(s.dir).items())
-    inspect(s)
+    expect(refusals[0] or plan.returncode, "the plan recovers a node that starts:", plan.stdout)
     recovered = refusals[0] and follow(s, refusals[0], path)
     if not refusals[0]:
         before = files_of(s.dir)
-        expect(s.recover("--yes").returncode == 1 and files_of(s.dir) == before, "a node that starts needs no recovery:", before.items() ^ files_of(s.dir).items())
+        expect(s.recover("--yes").returncode == 1 and files_of(s.dir) == before, "a node that starts needs no recovery")
     expect(recovered or not refusals[0] or kind == "keys", "only the intact file helps:", refusals[0])
     s.serve()
     if s.lacks_slot_0() and (refusal := s.admin("repair", "--accept-loss", "--yes")).returncode:
