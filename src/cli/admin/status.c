@@ -383,6 +383,8 @@ static void print_backup(FILE *out, const json_t *b)
     if (status_number(b, "last_point_ms"))
         fprintf(out, "backup: the last restore point is %s old",
                 quantity_time_text(status_number(b, "last_point_age_ms") / 1000, age));
+    else if (json_is_false(json_object_get(b, "known")))
+        fputs("backup: the last restore point is unknown; see `synod backup list`", out);
     else
         fprintf(out, "backup: no restore point%s", *error ? "" : " yet");
     if (status_number(b, "full_percent") >= 0)

@@ -58,7 +58,8 @@
  *   backup         an object, present if continuous backup is on (docs/how-to/back-up.md), with:
  *     id           the name of the backup's folder in the target, as 16 hex digits (optional); it
  *                  is not the cluster's id, and changes when the backup is forked
- *     state        "starting", "running" or "failing"
+ *     state        "starting", "running", "failing" or "unknown"
+ *     known        false if the node has had no report of the restore points since its start
  *     last_point_ms, last_point_age_ms
  *                  the Unix time and the age of the newest restore point; both 0 if there is none
  *     full_percent the progress of the running full backup; -1 if there is none

@@ -1,7 +1,7 @@
 import { createBackup } from "../actions.js";
 import { ReplyError } from "../api.js";
 import { h } from "../dom.js";
-import { bytes, capitalize, count, duration, moment, plural, visible } from "../format.js";
+import { bytes, capitalize, count, duration, moment, visible } from "../format.js";
 import { Source, ask } from "../poll.js";
 import { badge, card, empty, muted, show, stat, symbol, table } from "../widgets.js";
 
@@ -25,12 +25,19 @@ const KINDS = {
   gap: ["bad", "Gap"], late: ["warn", "Not backed up yet"],
 };
 
+// Returns the periods for which the target has received restore points, oldest first.
+function writtenPeriods({ ranges, damaged = [] }) {
+  const named = (kind, list) => list.map(([from, to]) => ({ kind, from, to }));
+  return [...named("restorable", ranges), ...named("damaged", damaged)].sort((a, b) => a.from - b.from);
+}
+
 // Returns the periods {kind, from, to} from the oldest restore point until now.
-function periods({ ranges, "now-ms": now }, { damaged, state: name, last_error }) {
-  const all = ranges.flatMap(([from, to], i) => [
-    ...(i ? [{ kind: "gap", from: ranges[i - 1][1] + 1, to: from - 1 }] : []),
-    { kind: damaged && i === ranges.length - 1 ? "damaged" : "restorable", from, to }]);
-  const from = ranges.at(-1)[1] + 1;
+function periods(report, { damaged, state: name, last_error }) {
+  const now = report["now-ms"], written = writtenPeriods(report);
+  if (damaged) written.at(-1).kind = "damaged"; // The coordinator may not have recorded it yet.
+  const all = written.flatMap((period, i) => [
+    ...(i && period.from > written[i - 1].to + 1 ? [{ kind: "gap", from: written[i - 1].to + 1, to: period.from - 1 }] : []), period]);
+  const from = written.at(-1).to + 1;
   // A backup that is starting although it has restore points has lost some log.
   if (name === "starting") all.push({ kind: "gap", from, to: now, isOpen: true });
   else if (last_error && now - from > LATE_MS) all.push({ kind: "late", from, to: now, isOpen: true });
@@ -80,13 +87,13 @@ function stats(info) {
   const report = history.error ? null : history.value;
   const ago = (ms) => (report ? [duration(Math.max(report["now-ms"] - ms, 0)), muted(" ago")] : muted(moment(ms)));
   const newest = info.last_point_ms ? [seconds(info.last_point_age_seconds), muted(" ago")]
-    : info.damaged ? h("strong.error", null, "Unusable") : muted(info.state === "starting" ? "none yet" : "unknown");
+    : info.damaged ? h("strong.error", null, "Unusable") : muted(info.state === "starting" && info.known !== 0 ? "none yet" : "unknown");
   return h("dl.card.stats", null,
     stat("Newest restore point", newest),
     stat("Oldest restore point", report?.ranges.length ? ago(report.ranges[0][0]) : "–"),
     stat("Gaps", report?.ranges.length ? count(periods(report, info).filter(({ kind }) => kind === "gap").length) : "–"),
     stat("Last full backup", info.full_in_progress ? [`${info.full_percent}%`, muted(" running")] : info.last_full_ms ? ago(info.last_full_ms) : "–"),
-    stat("Last check", info.damaged ? h("strong.error", null, "Failed") : info.last_check_ms ? ago(info.last_check_ms) : muted("none yet")));
+    stat("Last check", info.damaged ? h("strong.error", null, "Failed") : info.last_check_ms ? ago(info.last_check_ms) : muted(info.known === 0 ? "unknown" : "none yet")));
 }
 
 function problems(info) {
@@ -96,8 +103,7 @@ function problems(info) {
     info.last_error && banner(info.failing ? "bad" : "warn", info.failing ? "The backup is failing" : "Warning", `${capitalize(visible(info.last_error, 400))}.`),
     info.state === "starting" && banner("busy", "Starting", "New restore points wait for a full backup."),
     info.check_behind > 0 && banner("warn", "The check is behind", "Damage may go unnoticed. Raise backup-check-rate."),
-    info.check_failures > 0 && !info.damaged && banner("warn", `${plural(info.check_failures, "check")} failed earlier`,
-      "Older restore points may be damaged. Run synod backup verify."),
+    info.known === 0 && banner("warn", "The restore points are unknown", "No node has read the target since this one started. Run synod backup list."),
   ];
 }
 
@@ -108,9 +114,9 @@ const offCard = () => card("Backups are off", null, h("div.body", null,
 function page(info) {
   const create = h("button", { onclick: createBackup }, "Take a full backup");
   return [problems(info), stats(info),
-    card("Restore points", `${info.failing ? "As last read from the target · " : ""}Backup id ${visible(info.cluster_id)}`, show(history, (report) => (report.ranges.length
+    card("Restore points", `${info.failing ? "As last read from the target · " : ""}Backup id ${visible(info.cluster_id)}`, show(history, (report) => (writtenPeriods(report).length
       ? [timeline(report, info), periodTable(periods(report, info))] : empty("There is no restore point yet.")))),
-    history.value?.fulls.length > 0 && card("Full backups", [muted(`${count(info.fulls)} kept `), create], fullTable(history.value))];
+    info.known !== 0 && history.value?.fulls.length > 0 && card("Full backups", [muted(`${count(info.fulls)} kept `), create], fullTable(history.value))];
 }
 
 export default {

@@ -16,7 +16,7 @@ const SITE_LAG_MS_MAX = 60000;
 
 function restorePoint(backup) {
   if (!backup) return muted("backup is off");
-  const age = backup.last_point_ms ? [duration(backup.last_point_age_ms), muted(" ago")] : muted("none yet");
+  const age = backup.last_point_ms ? [duration(backup.last_point_age_ms), muted(" ago")] : muted(backup.known === false ? "unknown" : "none yet");
   return [age, backup.state === "failing" && muted(", failing")];
 }
 

@@ -232,12 +232,17 @@ static int compare_ranges(const void *a, const void *b)
 
 struct catalog_range *catalog_ranges(const struct catalog *c, uint32_t *count)
 {
-    const struct summary *s = &c->summary;
-    struct catalog_range *ranges = mem_alloc((s->full_count + 1) * sizeof *ranges);
+    return catalog_ranges_of(c->summary.fulls, c->summary.full_count, count);
+}
+
+struct catalog_range *catalog_ranges_of(const struct catalog_full *fulls, uint32_t full_count,
+                                        uint32_t *count)
+{
+    struct catalog_range *ranges = mem_alloc((full_count + 1) * sizeof *ranges);
     uint32_t found = 0;
-    for (uint32_t i = 0; i < s->full_count; i++)
-        if (full_is_restorable(&s->fulls[i]))
-            ranges[found++] = (struct catalog_range){s->fulls[i].from_ms, s->fulls[i].to_ms};
+    for (uint32_t i = 0; i < full_count; i++)
+        if (full_is_restorable(&fulls[i]))
+            ranges[found++] = (struct catalog_range){fulls[i].from_ms, fulls[i].to_ms};
     qsort(ranges, found, sizeof *ranges, compare_ranges);
     *count = 0;
     for (uint32_t i = 0; i < found; i++) {

@@ -87,6 +87,9 @@ struct catalog_range {
 };
 /* Returns the ranges in ascending order. The caller frees the array with mem_free. */
 struct catalog_range *catalog_ranges(const struct catalog *c, uint32_t *count);
+/* The same for any full backups, such as those that damage.h has shortened. */
+struct catalog_range *catalog_ranges_of(const struct catalog_full *fulls, uint32_t full_count,
+                                        uint32_t *count);
 
 /* Adjacent slots with the same progress. */
 struct catalog_span {

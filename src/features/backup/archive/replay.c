@@ -648,10 +648,7 @@ static void select_slots(struct replay *r)
                    (size_t)(l->group[i].slot_hi - l->group[i].slot_lo));
 }
 
-/* Sets *intact_ms to the last point before a damaged part of the log, to 0 if a base is damaged,
- * and otherwise to -1. */
-static bool attempt(const struct replay_options *options, struct replay_result *result,
-                    int64_t *intact_ms)
+static bool attempt(const struct replay_options *options, struct replay_result *result)
 {
     struct replay r = {.options = options, .result = result};
     *result = (struct replay_result){.to_ms = options->to_ms};
@@ -664,7 +661,7 @@ static bool attempt(const struct replay_options *options, struct replay_result *
     buf_deinit(&r.indexes);
     replay_batch_free(r.batch);
     replay_txns_deinit(&r.txns);
-    *intact_ms = !r.is_damaged ? -1 : r.intact_ts ? archive_ms_ended_by(r.intact_ts) : 0;
+    result->intact_ms = !r.is_damaged ? -1 : r.intact_ts ? archive_ms_ended_by(r.intact_ts) : 0;
     return good;
 }
 
@@ -694,9 +691,9 @@ bool replay_run(const struct replay_options *options, struct replay_result *resu
 {
     struct replay_options next = *options;
     char damage[REPLAY_ERROR_MAX] = "", time[DATE_SIZE];
-    int64_t intact_ms;
     if (!next.full && next.catalog) next.full = plan_choose_full(next.catalog, next.to_ms, 0);
-    while (!attempt(&next, result, &intact_ms)) {
+    while (!attempt(&next, result)) {
+        int64_t intact_ms = result->intact_ms;
         if (options->full || !avoid_damage(&next, intact_ms)) {
             size_t size = strlen(result->error);
             if (intact_ms > 0 && plan_choose_full(next.catalog, intact_ms, 0))

@@ -92,6 +92,9 @@ struct replay_result {
     int64_t to_ms;                         /* The point that was restored. */
     char damage[REPLAY_ERROR_MAX];         /* The first damage that the replay avoided, or empty. */
     char error[REPLAY_ERROR_MAX];
+    /* After a failure: the last point before a damaged part of the log, 0 if a base is damaged, and
+     * -1 if damage is not the cause. */
+    int64_t intact_ms;
 };
 
 /* Returns false with a message in result->error if the point is not restorable, an object is

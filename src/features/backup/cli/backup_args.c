@@ -93,7 +93,11 @@ int backup_source_load(struct backup_source *source, uint64_t cluster)
     struct object_error error;
     catalog_free(source->catalog);
     source->archive.cluster = cluster;
-    if (catalog_load(&source->archive, &source->catalog, &error) == ARCHIVE_OK) return EXIT_DONE;
+    source->catalog = nullptr;
+    /* The record comes first, so that it marks no full backup that the catalog lacks. */
+    if (damage_read(&source->archive, &source->damage, &error) == ARCHIVE_OK &&
+        catalog_load(&source->archive, &source->catalog, &error) == ARCHIVE_OK)
+        return EXIT_DONE;
     return cli_fail("%s", error.text);
 }
 
@@ -116,6 +120,7 @@ int backup_source_open(const char *command, const struct backup_args *args,
 void backup_source_close(struct backup_source *source)
 {
     catalog_free(source->catalog);
+    damage_deinit(&source->damage);
     object_store_close(source->archive.store);
     master_keys_free(source->archive.keys);
     *source = (struct backup_source){0};

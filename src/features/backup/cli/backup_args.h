@@ -4,7 +4,7 @@
 #define SYNOD_FEATURES_BACKUP_CLI_BACKUP_ARGS_H
 
 #include "object_store/target.h"
-#include "features/backup/archive/catalog.h"
+#include "features/backup/archive/damage.h"
 #include "cli/key_options.h"
 
 /* The values of the options; NULL if not given. */
@@ -37,10 +37,12 @@ struct backup_args {
              "Default: none."}
 /* clang-format on */
 
-/* An open archive. It owns the store, the keys and the catalog. {0} is closed. */
+/* An open archive. It owns the store, the keys, the catalog and the record of losses. {0} is
+ * closed. */
 struct backup_source {
     struct archive archive;
     struct catalog *catalog;
+    struct archive_damage damage;
 };
 
 /* Opens the target, loads the keys, selects the cluster and loads its catalog. `command` is the

@@ -19,12 +19,14 @@ static const char usage[] =
     "\n"
     "The other subcommands read the target and need no cluster. `list` shows the full backups\n"
     "and the restorable times. `verify` reads every object, names each one that is missing,\n"
-    "truncated or altered, and rehearses a restore from each full backup. `prune` deletes the\n"
-    "full backups that neither --keep nor --keep-for keeps, and the log that only they need.\n"
+    "truncated or altered, rehearses a restore from each full backup, and records the times\n"
+    "that fail. `prune` deletes the full backups that neither --keep nor --keep-for keeps, and\n"
+    "the log that only they need.\n"
     "It may run while the cluster does, and always keeps the newest restorable backup.\n"
     "\n"
     "If two clusters have tried to continue one backup, it is disputed and nothing prunes it.\n"
-    "`resolve` ends that. Stop the unwanted cluster first, or it objects again.\n";
+    "`resolve` ends that. Stop the unwanted cluster first, or it objects again.\n"
+    "It also ends the warning about lost restore points.\n";
 
 static const struct verb {
     const char *name;

@@ -1,5 +1,6 @@
 /* `synod backup create`: requests a full backup from a running cluster, and waits for it. */
 #include "features/backup/cli/backup_cmd.h"
+#include "features/backup/node/backup.h"
 #include "base/date.h"
 #include "cli/clock.h"
 #include "cli/progress.h"
@@ -58,6 +59,7 @@ static bool fetch_status(struct creation *c)
                                 .bytes = info_text_number(r->text, "backup_full_bytes")};
     info_text_copy(r->text, "backup_cluster_id", s->cluster_id, sizeof s->cluster_id);
     info_text_copy(r->text, "backup_last_error", s->error, sizeof s->error);
+    if (bytes_starts_with(bytes_str(s->error), LOSSES_TEXT)) s->error[0] = 0;
     return true;
 }
 

@@ -1,6 +1,6 @@
 /* `synod backup prune`: removes old full backups from the catalog, and deletes the objects that no
  * remaining restore point needs. If it is interrupted, the next prune deletes the rest.
- * `synod backup resolve` allows pruning again after a dispute. */
+ * `synod backup resolve` allows pruning again after a dispute, and accepts known losses. */
 #include "features/backup/archive/dispute.h"
 #include "base/date.h"
 #include "features/backup/cli/backup_cmd.h"
@@ -52,6 +52,18 @@ static int prune_catalog(struct catalog *c, struct retention retention, uint64_t
     return EXIT_DONE;
 }
 
+/* Returns true if all full backups that the retention keeps are damaged, and it expires others. */
+static bool keeps_only_damage(const struct backup_source *s, struct retention retention)
+{
+    uint32_t count, expired = catalog_expired_fulls(s->catalog, retention);
+    const struct catalog_full *fulls = catalog_fulls(s->catalog, &count);
+    for (const struct catalog_full *f = fulls + expired; f < fulls + count; f++) {
+        struct catalog_full usable = damage_clip(&s->damage, *f);
+        if (full_is_restorable(&usable)) return false;
+    }
+    return expired;
+}
+
 int backup_prune(const struct backup_request *q)
 {
     if (!q->keep && !q->keep_for_s)
@@ -61,7 +73,10 @@ int backup_prune(const struct backup_request *q)
     int status = backup_source_open(q->command, &q->args, &source);
     if (status != EXIT_DONE) return status;
     struct object_error error;
-    if (dispute_check(catalog_archive(source.catalog), &error) == ARCHIVE_OK) {
+    if (keeps_only_damage(&source, retention)) {
+        status = cli_fail("cannot prune, because only damaged full backups would remain; keep more "
+                          "of them, or first run `synod backup create` or `synod backup verify`");
+    } else if (dispute_check(catalog_archive(source.catalog), &error) == ARCHIVE_OK) {
         uint64_t bytes = show_expired(source.catalog, retention, q->dry_run);
         if (!q->dry_run) status = prune_catalog(source.catalog, retention, bytes);
     } else {
@@ -69,6 +84,17 @@ int backup_prune(const struct backup_request *q)
     }
     backup_source_close(&source);
     return status;
+}
+
+static int accept_losses(struct backup_source *s)
+{
+    struct object_error error;
+    if (!s->damage.number || s->damage.is_accepted) return EXIT_DONE;
+    s->damage.is_accepted = true;
+    if (damage_write(s->catalog, &s->damage, &error) != ARCHIVE_OK)
+        return cli_fail("cannot accept the lost restore points: %s", error.text);
+    puts("The cluster no longer warns of its lost restore points. `synod backup list` shows them.");
+    return EXIT_DONE;
 }
 
 int backup_resolve(const struct backup_request *q)
@@ -85,6 +111,7 @@ int backup_resolve(const struct backup_request *q)
         printf("Backup %016" PRIx64 " can be pruned again.\n", a->cluster);
     else
         status = cli_fail("cannot resolve the dispute: %s", error.text);
+    if (status == EXIT_DONE) status = accept_losses(&source);
     backup_source_close(&source);
     return status;
 }

@@ -69,32 +69,43 @@ static bool replay_to_scratch(struct replay_options options, struct replay_resul
     return restored;
 }
 
-/* Also runs after damage was found, to show which full backups are still usable. Returns the
- * number that are not. */
-static uint32_t rehearse_restores(const struct catalog *c, bool shallow)
+/* Prints whether the full backup leads to `to_ms`. Returns DAMAGE_NONE if it does, and otherwise
+ * replay_result.intact_ms. */
+static int64_t rehearse(const struct catalog *c, uint64_t full, int64_t to_ms, bool shallow)
+{
+    char time[DATE_SIZE];
+    struct progress_bar bar;
+    struct replay_result result = {.intact_ms = -1};
+    struct replay_options options = {.catalog = c,
+                                     .to_ms = to_ms,
+                                     .full = full,
+                                     .checks_versions = true,
+                                     .progress = show_replaying,
+                                     .ctx = &bar};
+    progress_begin(&bar, stderr, "replaying");
+    fflush(stdout);
+    bool restored = shallow ? replay_run(&options, &result) : replay_to_scratch(options, &result);
+    progress_end(&bar, false);
+    printf("Full backup %" PRIu64 " %s be restored to %s%s%s.\n", full, restored ? "can" : "cannot",
+           date_format(to_ms, DATE_EXACT, time), restored ? "" : ": ",
+           restored ? "" : result.error);
+    return restored ? DAMAGE_NONE : result.intact_ms;
+}
+
+/* Also runs after damage was found, to show which restore points are still usable. Each full backup
+ * is then replayed to its end, because its successor may not provide the later points. Updates the
+ * marks in s->damage, and sets *has_changed if they change. Returns the number of failures. */
+static uint32_t rehearse_restores(struct backup_source *s, bool shallow, bool is_damaged,
+                                  bool *has_changed)
 {
     uint32_t count, failed = 0;
-    const struct catalog_full *fulls = catalog_fulls(c, &count);
+    const struct catalog_full *fulls = catalog_fulls(s->catalog, &count);
     for (uint32_t i = 0; i < count; i++) {
         if (!full_is_restorable(&fulls[i])) continue;
-        char time[DATE_SIZE];
-        struct progress_bar bar;
-        struct replay_result result;
-        struct replay_options options = {.catalog = c,
-                                         .to_ms = rehearsal_point(fulls, count, i),
-                                         .full = fulls[i].id,
-                                         .checks_versions = true,
-                                         .progress = show_replaying,
-                                         .ctx = &bar};
-        progress_begin(&bar, stderr, "replaying");
-        fflush(stdout);
-        bool restored =
-            shallow ? replay_run(&options, &result) : replay_to_scratch(options, &result);
-        progress_end(&bar, false);
-        printf("Full backup %" PRIu64 " %s be restored to %s%s%s.\n", fulls[i].id,
-               restored ? "can" : "cannot", date_format(options.to_ms, DATE_EXACT, time),
-               restored ? "" : ": ", restored ? "" : result.error);
-        failed += !restored;
+        int64_t to_ms = is_damaged ? fulls[i].to_ms : rehearsal_point(fulls, count, i);
+        int64_t intact_ms = rehearse(s->catalog, fulls[i].id, to_ms, shallow);
+        if (intact_ms >= 0) *has_changed |= damage_mark(&s->damage, fulls[i].id, intact_ms);
+        failed += intact_ms != DAMAGE_NONE;
     }
     return failed;
 }
@@ -110,8 +121,9 @@ static bool was_pruned(const struct catalog *c)
     return after.index > before.index || after.ticket > before.ticket;
 }
 
-static int verify_catalog(const struct catalog *c, bool shallow)
+static int verify_catalog(struct backup_source *s, bool shallow)
 {
+    const struct catalog *c = s->catalog;
     struct progress_bar bar;
     struct verify_totals t;
     struct object_error error;
@@ -127,11 +139,15 @@ static int verify_catalog(const struct catalog *c, bool shallow)
            t.indexes, t.objects, backup_bytes_format(t.bytes, size), t.rows, t.entries);
     if (result == ARCHIVE_OK && (result = catalog_check_newest(c, &error)) != ARCHIVE_OK)
         puts(error.text);
-    bool failed = rehearse_restores(c, shallow) > 0 || result != ARCHIVE_OK;
+    bool has_changed = false;
+    bool failed =
+        rehearse_restores(s, shallow, t.problems, &has_changed) > 0 || result != ARCHIVE_OK;
     fflush(stdout);
     if (failed && was_pruned(c))
         return cli_fail("the backup was pruned during the verification, which may explain the "
                         "missing objects; verify it again");
+    if (has_changed && damage_write(c, &s->damage, &error) != ARCHIVE_OK)
+        fprintf(stderr, "warning: `synod backup list` will not show this result: %s\n", error.text);
     if (failed)
         return cli_fail(
             "the backup failed the verification; if the cluster still runs, take a new "
@@ -147,7 +163,7 @@ int backup_verify(const struct backup_request *q)
 {
     struct backup_source source;
     int status = backup_source_open(q->command, &q->args, &source);
-    if (status == EXIT_DONE) status = verify_catalog(source.catalog, q->shallow);
+    if (status == EXIT_DONE) status = verify_catalog(&source, q->shallow);
     backup_source_close(&source);
     return status;
 }

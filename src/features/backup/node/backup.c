@@ -47,10 +47,17 @@ const struct backup_status *backup_status(const struct node *n)
     return backup_of(n) ? &backup_of(n)->status : &off;
 }
 
-const char *backup_state_name(uint8_t state)
+bool backup_is_known(const struct node *n)
+{
+    const struct backup_status *s = backup_status(n);
+    return s->state == BACKUP_OFF || s->is_read || !n->ring.backup_id;
+}
+
+const char *backup_state_name(const struct node *n)
 {
     static const char *const names[] = {"off", "starting", "running", "failing"};
-    return names[state];
+    const struct backup_status *s = backup_status(n);
+    return backup_is_known(n) || s->coordinator ? names[s->state] : "unknown";
 }
 
 int64_t backup_point_age_ms(const struct node *n)
@@ -158,8 +165,10 @@ static void take_status(struct backup *b, const struct backup_poll *poll)
 {
     struct backup_status *s = &b->status;
     if (poll->cursors.size || !s->point_ms || poll->status.fenced ||
-        poll->status.cluster != s->cluster)
+        poll->status.cluster != s->cluster) {
         *s = poll->status;
+        s->is_read = poll->cursors.size || poll->status.fenced;
+    }
     if (poll->status.state == BACKUP_FAILING) s->state = BACKUP_FAILING;
     if (poll->status.error[0]) memcpy(s->error, poll->status.error, sizeof s->error);
     s->coordinator = b->claim.coordinator;
@@ -232,6 +241,7 @@ void backup_tick(struct node *n)
 {
     struct backup *b = n->ring.backup_id ? get_or_create(n) : backup_of(n);
     if (!b) return;
+    if (!b->status.cluster && b->status.state != BACKUP_OFF) b->status.cluster = n->ring.backup_id;
     logs_watch_disk(b);
     if (!n->lifecycle.active) return;
     receive_own_messages(b);

@@ -17,6 +17,8 @@
 #include "node/replica/group.h"
 
 #define BACKUP_ERROR_BYTES 400
+/* The beginning of backup_status.error if that only warns of earlier losses. */
+#define LOSSES_TEXT "older restore points are affected: "
 
 enum backup_state {
     BACKUP_OFF,
@@ -47,11 +49,15 @@ struct backup_status {
     uint64_t damages;     /* the failed checks so far */
     int64_t checked_ms;   /* the start of the last complete reading of the newest restore point */
     int64_t oldest_ms;    /* no restore point needs an object that was uploaded before this time */
+    bool is_read; /* Not sent. The figures come from a coordinator that has read the archive. */
 };
 
 /* Never returns NULL. The result is valid until the node's next event. */
 const struct backup_status *backup_status(const struct node *n);
-const char *backup_state_name(uint8_t state);
+/* Returns false if the cluster has an archive of which this node has had no report since its start.
+ * The figures of backup_status are then 0, whatever the archive has. */
+bool backup_is_known(const struct node *n);
+const char *backup_state_name(const struct node *n);
 /* Returns the age of the newest restore point, the node's uptime if it knows of none, or 0 if
  * backup is off. */
 int64_t backup_point_age_ms(const struct node *n);

@@ -312,6 +312,8 @@ void check_tick(struct backup_coordinator *c)
     struct check_job *j = &k->job;
     struct node *n = c->backup->node;
     if (coordinator_is_future(c, k->damage.found_ms)) k->damage.found_ms = finding_ms(c);
+    /* `synod backup verify` may find damage before the patrol does. */
+    if (c->view.restorable_is_marked && !check_has_failed(c)) k->damage.found_ms = finding_ms(c);
     if (j->running) return;
     if (k->is_outdated) { /* earlier appends are left to the patrol */
         *j = (struct check_job){.fresh.index = c->view.status.last_index};

@@ -14,7 +14,8 @@ static void put_info(struct node *n, uint8_t db, struct fields *out)
     const struct backup_status *s = backup_status(n);
     (void)db;
     fields_i64(out, "backup_enabled", s->state != BACKUP_OFF);
-    fields_text(out, "backup_state", backup_state_name(s->state));
+    fields_text(out, "backup_state", backup_state_name(n));
+    fields_i64(out, "backup_known", backup_is_known(n));
     fields_printf(out, "backup_cluster_id", "%016" PRIx64, s->cluster);
     fields_u64(out, "backup_coordinator", s->coordinator);
     fields_i64(out, "backup_last_point_ms", s->point_ms);
@@ -71,10 +72,11 @@ static void put_status(struct node *n, json_t *cluster)
     json_t *key_ids = json_stringn(keys.size ? (const char *)keys.data : "", keys.size);
     buf_deinit(&keys);
     json_t *backup =
-        json_pack("{s:s, s:I, s:I, s:i, s:s, s:o}", "state", backup_state_name(b->state),
-                  "last_point_ms", (json_int_t)b->point_ms, "last_point_age_ms",
+        json_pack("{s:s, s:I, s:I, s:i, s:s, s:o}", "state", backup_state_name(n), "last_point_ms",
+                  (json_int_t)b->point_ms, "last_point_age_ms",
                   (json_int_t)(b->point_ms ? backup_point_age_ms(n) : 0), "full_percent",
                   b->full_in_progress ? b->full_percent : -1, "error", error, "key_ids", key_ids);
+    json_object_set_new(backup, "known", json_boolean(backup_is_known(n)));
     if (b->cluster) json_object_set_new(backup, "id", json_sprintf("%016" PRIx64, b->cluster));
     json_object_set_new(cluster, "backup", backup);
 }
@@ -90,21 +92,27 @@ static void reply_full(const struct catalog_full *f, struct reply *out)
     reply_bulk_str(out, "restorable"), reply_bool(out, full_is_restorable(f));
 }
 
+static void reply_ranges(const struct buf *ranges, struct reply *out)
+{
+    reply_array(out, ARRAY_COUNT(*ranges, struct catalog_range));
+    for (size_t i = 0; i < ARRAY_COUNT(*ranges, struct catalog_range); i++) {
+        struct catalog_range range = ARRAY_AT(*ranges, struct catalog_range)[i];
+        reply_array(out, 2), reply_i64(out, range.from_ms), reply_i64(out, range.to_ms);
+    }
+}
+
 /* SYNOD GATHER BACKUP. The report comes from memory, so it also works while the target is down. */
 static void put_history(struct node *n, struct reply *out)
 {
     const struct catalog_view *v = coordinator_view(n);
     if (!v) return reply_nil(out);
-    reply_map(out, 3);
+    reply_map(out, 4);
     reply_bulk_str(out, "now-ms"), reply_i64(out, backup_now_ms(n));
-    reply_bulk_str(out, "ranges"), reply_array(out, ARRAY_COUNT(v->ranges, struct catalog_range));
-    for (size_t i = 0; i < ARRAY_COUNT(v->ranges, struct catalog_range); i++) {
-        struct catalog_range range = ARRAY_AT(v->ranges, struct catalog_range)[i];
-        reply_array(out, 2), reply_i64(out, range.from_ms), reply_i64(out, range.to_ms);
-    }
+    reply_bulk_str(out, "ranges"), reply_ranges(&v->ranges, out);
     reply_bulk_str(out, "fulls"), reply_array(out, ARRAY_COUNT(v->fulls, struct catalog_full));
     for (size_t i = 0; i < ARRAY_COUNT(v->fulls, struct catalog_full); i++)
         reply_full(&ARRAY_AT(v->fulls, struct catalog_full)[i], out);
+    reply_bulk_str(out, "damaged"), reply_ranges(&v->damaged, out);
 }
 
 static void create_backup(struct local_context *l)

@@ -47,7 +47,9 @@ void coordinator_free(struct backup *b)
     buf_deinit(&c->index.starts);
     catalog_free(c->index.catalog);
     buf_deinit(&c->view.cursors);
+    damage_deinit(&c->index.losses.record);
     buf_deinit(&c->view.ranges);
+    buf_deinit(&c->view.damaged);
     buf_deinit(&c->view.fulls);
     mem_free(c);
     b->coordinator = NULL;
@@ -100,17 +102,20 @@ static void view_fulls(struct backup_coordinator *c, const struct catalog *catal
     if (v->status.pending_full) v->last_began_ms = v->status.pending_began_ms;
 }
 
-static void view_history(struct catalog_view *v, const struct catalog *catalog)
+static void view_history(struct catalog_view *v, const struct catalog *catalog,
+                         const struct archive_damage *damage)
 {
     uint32_t count;
-    struct catalog_range *ranges = catalog_ranges(catalog, &count);
-    buf_clear(&v->ranges);
-    buf_append(&v->ranges, ranges, count * sizeof *ranges);
-    mem_free(ranges);
     const struct catalog_full *fulls = catalog_fulls(catalog, &count);
+    damage_divide(damage, catalog, &v->ranges, &v->damaged);
+    v->lost_ms = damage->lost_ms;
+    v->losses_are_accepted = damage->is_accepted;
+    v->restorable_is_marked = damage_clip(damage, v->restorable).to_ms < v->restorable.to_ms;
     buf_clear(&v->fulls);
-    for (uint32_t i = count > VIEW_FULLS_MAX ? count - VIEW_FULLS_MAX : 0; i < count; i++)
-        buf_append(&v->fulls, &fulls[i], sizeof *fulls);
+    for (uint32_t i = count > VIEW_FULLS_MAX ? count - VIEW_FULLS_MAX : 0; i < count; i++) {
+        struct catalog_full f = damage_clip(damage, fulls[i]);
+        buf_append(&v->fulls, &f, sizeof f);
+    }
 }
 
 static void log_changes(struct backup_coordinator *c, const struct catalog_status *old)
@@ -154,7 +159,7 @@ static void refresh_view(struct backup_coordinator *c)
     v->status = catalog_status(catalog);
     view_spans(v, catalog);
     view_fulls(c, catalog);
-    view_history(v, catalog);
+    view_history(v, catalog, &c->index.losses.record);
     if (floor.index != v->floor.index || floor.ticket != v->floor.ticket) c->sweep.due_at = 0;
     v->floor = floor;
     if (v->status.pending_full != old.pending_full) c->full_bytes = 0;
@@ -252,12 +257,13 @@ static void send_polls(struct backup_coordinator *c)
                                         .key = c->polled_key = n->ring.custody.key,
                                         .cursors = c->view.cursors}};
     describe(c, &m.poll.status);
+    bool is_failing = m.poll.status.error[0];
+    if (!is_failing) losses_describe(c, m.poll.status.error);
     NODE_FOR_EACH (n, id)
         if (node_is_member(n, id)) backup_send(c->backup, id, &m);
     c->round.poll_at = n->now + backup_interval(n);
     if (!c->round.polled_at) c->round.polled_at = n->now;
 
-    bool is_failing = m.poll.status.error[0];
     if (is_failing && !c->was_failing)
         node_log_event(n, LOG_LEVEL_WARN, "backup", "backup: %s", m.poll.status.error);
     if (!is_failing && c->was_failing)
@@ -372,7 +378,18 @@ static enum archive_result survey(struct index_job *j)
     enum archive_result result = dispute_check(&j->archive, &j->error);
     if (result == ARCHIVE_FAILED) return result;
     j->disputed = result == ARCHIVE_REFUSED;
-    return j->checks_end ? catalog_check_end(j->catalog, &j->error) : ARCHIVE_OK;
+    result = damage_read(&j->archive, &j->losses.record, &j->error);
+    return result == ARCHIVE_OK && j->checks_end ? catalog_check_end(j->catalog, &j->error)
+                                                 : result;
+}
+
+/* The claim ends the evidence that the archive was emptied, so the record comes first. */
+static enum archive_result claim(struct index_job *j)
+{
+    enum archive_result result = damage_read(&j->archive, &j->losses.record, &j->error);
+    if (result == ARCHIVE_OK) result = losses_record(j, &j->error);
+    return result == ARCHIVE_OK ? catalog_succeed(j->catalog, j->owner, j->now_ms, &j->error)
+                                : result;
 }
 
 static enum archive_result run_task(struct index_job *j)
@@ -382,13 +399,16 @@ static enum archive_result run_task(struct index_job *j)
     case INDEX_LOAD:
         catalog_free(j->catalog);
         return catalog_load(&j->archive, &j->catalog, &j->error);
-    case INDEX_CLAIM: return catalog_succeed(j->catalog, j->owner, j->now_ms, &j->error);
+    case INDEX_CLAIM: return claim(j);
     case INDEX_DISPUTE: return dispute_open(&j->archive, &j->error);
     case INDEX_APPEND: break;
     }
     enum archive_result result = j->surveys ? survey(j) : ARCHIVE_OK;
     j->prune &= !j->disputed;
-    return result == ARCHIVE_OK ? append_batch(j) : result;
+    if (result != ARCHIVE_OK) return result;
+    /* A failure must not keep a full target from being pruned. */
+    (void)losses_record(j, &(struct object_error){0});
+    return append_batch(j);
 }
 
 static void run_index_job(void *ctx) /* on a pool thread */
@@ -460,6 +480,7 @@ static void start_index_job(struct backup_coordinator *c, enum index_task task)
     j->now_ms = backup_now_ms(n);
     j->shift = (struct clock_shift){n->wall_ms, j->now_ms};
     j->clock_set_at_ms = n->clock.set_at_ms;
+    losses_prepare(c);
     if (j->begin_full && c->requested_ms > j->now_ms) j->now_ms = c->requested_ms;
     if (task != INDEX_APPEND) j->prune = false;
     j->checks_end = c->stray.found > c->view.status.last_index + 1;

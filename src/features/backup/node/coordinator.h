@@ -1,12 +1,14 @@
 /* The coordinator of the backup, which runs on the leader of group 0. coordinator.c runs the rounds
  * and writes the index, and assign.c decides which node uploads what. custody.c keeps foreign
- * writers and keys out of the archive, and check.c reads the archive back.
+ * writers and keys out of the archive, check.c reads the archive back, and losses.c records what
+ * it has lost.
  *
  * Threading: event loop only. A pool thread has the fields of a job while the job runs. */
 #ifndef SYNOD_FEATURES_BACKUP_NODE_COORDINATOR_H
 #define SYNOD_FEATURES_BACKUP_NODE_COORDINATOR_H
 
 #include "features/backup/archive/clock_shift.h"
+#include "features/backup/archive/damage.h"
 #include "features/backup/archive/scrub.h"
 #include "features/backup/node/internal.h"
 
@@ -39,8 +41,23 @@ struct catalog_view {
         restorable;    /* provides the newest restore point; its id is 0 if none does */
     int64_t oldest_ms; /* see struct backup_status */
     struct archive_floor floor;
-    struct buf ranges; /* struct catalog_range, ascending */
-    struct buf fulls;  /* struct catalog_full: the newest VIEW_FULLS_MAX, oldest first */
+    /* The remaining fields reflect the record of losses (archive/damage.h). */
+    struct buf ranges, damaged; /* struct catalog_range, ascending */
+    struct buf fulls;           /* struct catalog_full: the newest VIEW_FULLS_MAX, oldest first */
+    int64_t lost_ms;
+    bool losses_are_accepted;
+    bool restorable_is_marked; /* The record says that `restorable` is damaged. */
+};
+
+/* The part of an index job that belongs to losses.c. */
+struct loss_job {
+    struct archive_damage record;
+    struct ring_damage failures;
+    bool fails_all;        /* No full backup has begun since the last failure. */
+    bool was_claimed;      /* The archive has had an index. */
+    int64_t known_ms;      /* The archive has had this restore point. */
+    int64_t unrecorded_ms; /* when it turned out to lack one of those; 0 once that is stored */
+    bool is_unwritten;     /* The last write has failed. */
 };
 
 enum index_task { INDEX_LOAD, INDEX_CLAIM, INDEX_DISPUTE, INDEX_APPEND /* and then prune */ };
@@ -59,9 +76,10 @@ struct index_job {
     struct buf objects;       /* struct data_object; kept after a failure, for another attempt */
     struct buf starts;        /* struct piece, from assign_logs */
     bool begin_full, prune;
-    bool surveys;    /* it also looks for a dispute */
+    bool surveys;    /* it also looks for a dispute and for recorded losses */
     bool checks_end; /* and for objects beyond the newest index */
     bool disputed;   /* as of the last survey (features/backup/archive/dispute.h) */
+    struct loss_job losses;
     struct retention retention;
     enum archive_result result, prune_result;
     struct object_error error;
@@ -217,6 +235,16 @@ bool check_has_failed(const struct backup_coordinator *c);
 bool check_is_behind(const struct backup_coordinator *c);
 /* Returns true if a full backup should begin now, because a check has failed. */
 bool check_wants_full(const struct backup_coordinator *c);
+
+/* ---- losses.c ---- */
+
+/* Call it before the index job starts, once its task is set. */
+void losses_prepare(struct backup_coordinator *c);
+/* Stores the losses that the record lacks. After a failure, the next call tries again. It runs in
+ * the index job. */
+enum archive_result losses_record(struct index_job *j, struct object_error *error);
+/* Describes the losses that the operator has not accepted, or leaves `text` as it is. */
+void losses_describe(const struct backup_coordinator *c, char text[BACKUP_ERROR_BYTES]);
 
 /* ---- assign.c ---- */
 

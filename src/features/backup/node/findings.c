@@ -13,6 +13,7 @@ enum finding_row : uint8_t {
     ROW_BACKUP_FAILING,
     ROW_BACKUP_OUTAGE,
     ROW_BACKUP_DAMAGED,
+    ROW_BACKUP_POINTS_LOST,
     ROW_BACKUP_UNVERIFIED,
     ROW_STANDBY_BEHIND
 };
@@ -33,6 +34,10 @@ static const struct finding_info findings[] = {
         BACKUP_DAMAGED, BACKUP, VIEW,
         "Find out what changes the target, and run `synod backup verify --from TARGET`. A new "
         "full backup starts by itself."),
+    [ROW_BACKUP_POINTS_LOST] = FINDING_ROW(
+        BACKUP_POINTS_LOST, BACKUP, VIEW,
+        "Find out what has changed the target. `synod backup verify --from TARGET` finds the "
+        "points that are intact, and `synod backup resolve --from TARGET` accepts the loss."),
     [ROW_BACKUP_UNVERIFIED] = FINDING_ROW(
         BACKUP_UNVERIFIED, BACKUP, VIEW,
         "Run `CONFIG SET backup-check-rate auto`. If the target is too slow for that, raise "
@@ -79,7 +84,10 @@ static void check_restore_point(struct diagnosis *d)
                    "the nodes know of no restore point during the outage; `synod backup list` "
                    "reads the target itself");
     else if (!exists && failing)
-        doctor_add(d, kind, SEVERITY_CRITICAL, 0, "there is no restore point");
+        doctor_add(d, kind, SEVERITY_CRITICAL, 0,
+                   backup_is_known(d->node) ? "there is no restore point"
+                                            : "the nodes know of no restore point, because they "
+                                              "have not read the target");
     else if (!exists)
         doctor_add(d, kind_of(ROW_BACKUP_PENDING), SEVERITY_WARNING, 0,
                    "there is no restore point yet");
@@ -106,6 +114,13 @@ static void check_standby(struct diagnosis *d)
     detail_from_info(d, "standby_last_error");
 }
 
+static void check_losses(struct diagnosis *d)
+{
+    const char *warning = backup_status(d->node)->error;
+    if (bytes_starts_with(bytes_str(warning), LOSSES_TEXT))
+        doctor_add(d, kind_of(ROW_BACKUP_POINTS_LOST), SEVERITY_WARNING, 0, "%s", warning);
+}
+
 void backup_diagnose(struct node *, struct diagnosis *d)
 {
     if (doctor_info(d, "standby_read_only")) return check_standby(d);
@@ -114,6 +129,7 @@ void backup_diagnose(struct node *, struct diagnosis *d)
     else
         doctor_add(d, kind_of(ROW_BACKUP_OFF), SEVERITY_ADVICE, 0,
                    "backups are off, and replicas do not protect against a mistaken delete");
+    check_losses(d);
     if (doctor_info(d, "backup_check_behind"))
         doctor_add(d, kind_of(ROW_BACKUP_UNVERIFIED), SEVERITY_WARNING, 0,
                    "the check of the backup cannot keep up, so damage may go unnoticed");

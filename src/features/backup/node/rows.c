@@ -60,8 +60,11 @@ static const struct info_field section_fields[] = {
     {"backup_enabled", INFO_GAUGE, INFO_NO_UNIT,
      "1 if the cluster has a backup target, otherwise 0.", .metric = "synod_backup_enabled"},
     {"backup_state", INFO_TEXT, INFO_NO_UNIT,
-     "`off`, `starting` (restore points wait for a full backup), `running`, or `failing` (see "
-     "`backup_last_error`)."},
+     "`off`, `starting` (restore points wait for a full backup), `running`, `failing` (see "
+     "`backup_last_error`), or `unknown` (no coordinator has reported since this node started)."},
+    {"backup_known", INFO_GAUGE, INFO_NO_UNIT,
+     "0 if this node has had no report of the target's contents since it started, so that the "
+     "times and counts below mean nothing; otherwise 1."},
     {"backup_cluster_id", INFO_TEXT, INFO_NO_UNIT,
      "The backup id, which names the folder in the backup target. It is not `cluster_id`."},
     {"backup_coordinator", INFO_TEXT, INFO_NO_UNIT,
@@ -97,7 +100,8 @@ static const struct info_field section_fields[] = {
     {"backup_last_error", INFO_TEXT, INFO_NO_UNIT,
      "The current problem and the node that has it; empty if there is none."},
     {"backup_failing", INFO_GAUGE, INFO_NO_UNIT,
-     "1 while `backup_state` is `failing`, otherwise 0.", .metric = "synod_backup_failing"},
+     "1 while the backup fails or has no coordinator, otherwise 0.",
+     .metric = "synod_backup_failing"},
     {"backup_fenced", INFO_GAUGE, INFO_NO_UNIT,
      "1 if the backup has stopped because another cluster has written to its folder, otherwise 0.",
      .metric = "synod_backup_fenced"},

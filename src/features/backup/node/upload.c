@@ -80,8 +80,9 @@ enum archive_result backup_check_store(const struct archive *archive,
     enum archive_result result = archive_index_owner(archive, claim->index, &owner, error);
     if (result != ARCHIVE_OK || owner == claim->owner) return result;
     (void)object_fail(error,
-                      "%s is not the storage that node %u uses; give every node the same "
-                      "bucket or a shared directory as --backup-target",
+                      "%s lacks the index that node %u has written; check that it is mounted and "
+                      "was not emptied, and that every node has the same bucket or a shared "
+                      "directory as --backup-target",
                       object_store_location(archive->store), claim->coordinator);
     return ARCHIVE_END;
 }

@@ -56,6 +56,30 @@ def check_damage_is_named(env, target, key):
         expect(str(path.relative_to(copy)) in done.stdout, path, "is not named in", done.stdout)
 
 
+def check_damage_is_listed(env, target, key):
+    """Loses the bases of the first full backup, and then all data."""
+    copy = target + "-lossy"
+    shutil.copytree(target, copy)
+    (before,) = clusters(env, copy)
+    for path in pathlib.Path(copy).glob("*/data/*"):
+        if int(path.name[:16], 16) <= before["fulls"][0]["id"] + 1:
+            path.unlink()
+    expect(run(backup(env, "verify", "--from", copy, *key)).returncode == 1)
+    (after,) = clusters(env, copy)
+    (good,), (bad,) = after["ranges"], after["damaged_ranges"]
+    expect(bad["from_ms"] == before["ranges"][0]["from_ms"] and good["from_ms"] == bad["to_ms"] + 1 and not after["fulls"][0]["restorable"], after)
+    for ms, status in (bad["to_ms"], 1), (good["from_ms"], 0):
+        expect(run([env.synod, "restore", "--from", copy, *key, "--to", str(ms), "--dir", f"{env.dir}/at{ms}"]).returncode == status, ms)
+    shutil.rmtree(pathlib.Path(copy, before["id"], "data"))
+    run(backup(env, "verify", "--from", copy, *key))
+    expect("Restorable" not in (text := run(backup(env, "list", "--from", copy)).stdout) and "DAMAGED from" in text, text)
+    refused(backup(env, "prune", "--from", copy, *key, "--keep", "1"), "only damaged full backups")
+    expect("no longer warns" in run(backup(env, "resolve", "--from", copy), check=True).stdout and not clusters(env, copy)[0]["ranges"])
+    shutil.copytree(target, copy, dirs_exist_ok=True)
+    run(backup(env, "verify", "--from", copy, *key), check=True)
+    expect(clusters(env, copy) == [before])
+
+
 def check_dispute(env, target, backup_id):
     dispute = pathlib.Path(target, backup_id, "dispute", f"{1:016x}")
     dispute.parent.mkdir(exist_ok=True)
@@ -99,6 +123,7 @@ def backups_are_listed_verified_and_pruned_without_the_cluster(env):
     done = run(backup(env, "verify", "--from", target))
     expect(done.returncode == 1 and "incomplete" in done.stderr and "key" in done.stderr, done.stderr)
     check_damage_is_named(env, target, key)
+    check_damage_is_listed(env, target, key)
     check_dispute(env, target, cluster["id"])
     check_pruning(env, target, key)
 

@@ -1204,6 +1204,105 @@ TEST(a_lost_or_altered_object_is_reported_and_a_new_full_backup_replaces_it)
     }
 }
 
+/* Returns true if the listing of the archive has the restore point. */
+static bool is_listed(struct fixture *t, int64_t ms)
+{
+    struct catalog *catalog = load(t);
+    struct archive_damage damage = {0};
+    SCOPED_BUF usable = {0}, damaged = {0};
+    int found[2] = {0};
+    assert_int_equal(damage_read(catalog_archive(catalog), &damage, &(struct object_error){0}),
+                     ARCHIVE_OK);
+    damage_divide(&damage, catalog, &usable, &damaged);
+    for (int k = 0; k < 2; k++) {
+        const struct buf *ranges = k ? &damaged : &usable;
+        for (size_t i = 0; i < ARRAY_COUNT(*ranges, struct catalog_range); i++)
+            found[k] += ARRAY_AT(*ranges, struct catalog_range)[i].from_ms <= ms &&
+                        ms <= ARRAY_AT(*ranges, struct catalog_range)[i].to_ms;
+    }
+    assert_int_equal(found[0] + found[1], 1);
+    damage_deinit(&damage);
+    catalog_free(catalog);
+    return found[0];
+}
+
+static void restart_all(struct fixture *t)
+{
+    for (uint32_t i = 0; i < t->c.nodes; i++)
+        if (t->c.member[i].node) cluster_kill(&t->c, i);
+    for (uint32_t i = 0; i < t->c.nodes; i++) cluster_start(&t->c, i);
+}
+
+TEST(a_damaged_period_stays_marked_after_the_repair_and_a_restart)
+{
+    struct fixture t;
+    start(&t, 3, 2, 3);
+    write_keys(&t, 5);
+    expect_continuous(&t);
+    assert_true(is_listed(&t, t.moment[0].ms));
+    damage_last(&t, FOLDER_DATA, true);
+    expect_repair(&t, 1);
+    restart_all(&t);
+    AWAIT(&t, status(&t)->state == BACKUP_RUNNING);
+    assert_int_equal(restored_keys(&t, t.moment[0].ms), -1);
+    assert_false(is_listed(&t, t.moment[0].ms));
+    assert_true(is_listed(&t, status(&t)->point_ms));
+    assert_non_null(strstr(status(&t)->error, "have failed a check"));
+    stop(&t);
+}
+
+TEST(damage_that_a_verification_has_recorded_starts_a_full_backup)
+{
+    struct fixture t;
+    struct archive_damage damage = {0};
+    start(&t, 1, 1, 1);
+    write_keys(&t, 1), write_keys(&t, 1);
+    expect_continuous(&t);
+    struct catalog *catalog = load(&t);
+    assert_true(damage_mark(&damage, coordinator_view(node_of(&t))->restorable.id, t.moment[0].ms));
+    assert_int_equal(damage_write(catalog, &damage, &(struct object_error){0}), ARCHIVE_OK);
+    AWAIT(&t, status(&t)->fulls == 2 && status(&t)->state == BACKUP_RUNNING);
+    assert_true(is_listed(&t, t.moment[0].ms) && !is_listed(&t, t.moment[1].ms));
+    damage_deinit(&damage);
+    catalog_free(catalog);
+    stop(&t);
+}
+
+TEST(an_emptied_target_is_reported_for_good_also_if_all_nodes_were_down)
+{
+    for (int restarts = 0; restarts < 2; restarts++) {
+        struct fixture t;
+        start(&t, 1, 1, 1);
+        cluster_run(&t.c, 3000);
+        assert_string_equal(status(&t)->error, "");
+        struct object_listing all = {.prefix = "", .each = delete_entry, .ctx = t.reader};
+        assert_int_equal(object_store_list(t.reader, &all, &(struct object_error){0}), OBJECT_DONE);
+        if (restarts) restart_all(&t);
+        AWAIT(&t, status(&t)->state == BACKUP_RUNNING && strstr(status(&t)->error, "has lost"));
+        restart_all(&t);
+        AWAIT(&t, status(&t)->state == BACKUP_RUNNING);
+        assert_non_null(strstr(status(&t)->error, "has lost"));
+        stop(&t);
+    }
+}
+
+TEST(a_survivor_without_a_coordinator_knows_only_the_id_of_its_backup)
+{
+    struct fixture t;
+    start(&t, 3, 1, 3);
+    uint64_t id = status(&t)->cluster;
+    cluster_run(&t.c, 1000);
+    for (uint32_t i = 0; i < 3; i++) cluster_kill(&t.c, i);
+    cluster_start(&t.c, 0);
+    cluster_run(&t.c, 5000);
+    assert_string_equal(backup_state_name(node_of(&t)), "unknown");
+    assert_true(!backup_is_known(node_of(&t)) && status(&t)->cluster == id);
+    cluster_start(&t.c, 1);
+    AWAIT(&t, status(&t)->point_ms && !status(&t)->error[0]);
+    assert_true(backup_is_known(node_of(&t)));
+    stop(&t);
+}
+
 TEST(a_lost_upload_is_found_without_a_patrol)
 {
     struct fixture t;

@@ -1,6 +1,7 @@
 /* The remedies for findings about backups and standbys (remedy.h). */
 #include "node/remedy.h"
 #include "standby_fixture.h"
+#include "features/backup/archive/damage.h"
 #include "redis/command/command.h"
 
 struct pair {
@@ -123,6 +124,36 @@ static void delete_data_object(struct site *s)
     assert_int_equal(object_store_delete(s->reader, name, &error), OBJECT_DONE);
 }
 
+/* Does what `synod backup resolve` does. */
+static void accept_losses(struct site *s)
+{
+    struct archive archive = site_archive(s);
+    struct archive_damage damage = {0};
+    struct catalog *catalog;
+    struct object_error error;
+    assert_int_equal(damage_read(&archive, &damage, &error), ARCHIVE_OK);
+    assert_int_equal(catalog_load(&archive, &catalog, &error), ARCHIVE_OK);
+    damage.is_accepted = true;
+    assert_int_equal(damage_write(catalog, &damage, &error), ARCHIVE_OK);
+    catalog_free(catalog);
+    damage_deinit(&damage);
+}
+
+REMEDY(BACKUP_POINTS_LOST, the_loss_of_restore_points_is_reported_until_it_is_accepted, CI)
+{
+    struct pair t;
+    start(r, &t, 1);
+    remedy_call(r, "SET k v");
+    (void)site_await_point(&t.primary);
+    delete_data_object(&t.primary);
+    remedy_await(r, 30);
+    cluster_kill(r->c, 0), cluster_start(r->c, 0);
+    remedy_await(r, 30);
+    remedy_follow(r, "`synod backup resolve --from TARGET` accepts the loss");
+    accept_losses(&t.primary);
+    finish(r, &t);
+}
+
 REMEDY(BACKUP_DAMAGED, a_new_full_backup_replaces_a_damaged_one, CI)
 {
     struct pair t;
@@ -134,6 +165,9 @@ REMEDY(BACKUP_DAMAGED, a_new_full_backup_replaces_a_damaged_one, CI)
     remedy_await(r, 0);
     remedy_follow(r, "A new full backup starts by itself");
     r->load = NULL;
+    remedy_await_clear(r);
+    accept_losses(&t.primary);
+    cluster_run(r->c, 15000);
     finish(r, &t);
 }
 
