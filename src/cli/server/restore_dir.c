@@ -89,15 +89,22 @@ static bool report_write(int failed, const char *dir, char *error, size_t error_
     return !failed;
 }
 
-bool restore_dir_begin(struct io *io, const char *dir, char *error, size_t error_size)
+bool restore_dir_begin(struct io *io, const char *dir, bool encrypts, char *error,
+                       size_t error_size)
 {
     struct io_file *marker;
     if (!restore_dir_check_free(dir, error, error_size)) return false;
     int failed = io_file_open(io, MARKER, IO_BLOCK, &marker);
     if (!failed) io_file_close(io, marker);
+    if (!failed && has_entry(dir, KEYRING_FILE) == encrypts) return true;
     if (!failed) failed = remove_tree(dir, "engine");
     if (!failed) failed = remove_tree(dir, KEYRING_FILE);
     return report_write(failed, dir, error, error_size);
+}
+
+bool restore_dir_start_over(const char *dir, char *error, size_t error_size)
+{
+    return report_write(remove_tree(dir, "engine"), dir, error, error_size);
 }
 
 bool restore_dir_finish(struct io *io, const char *dir, char *error, size_t error_size)

@@ -32,7 +32,7 @@
 /* ---- writing ---- */
 
 struct record_batch {
-    struct bytes key[2], value[2]; /* An empty value deletes. */
+    struct bytes key[3], value[3]; /* An empty value deletes. */
     uint32_t count, at;
     struct buf bounds; /* The wiped ranges' keys. */
 };
@@ -208,9 +208,9 @@ static int write_origin(struct engine *e, const struct restored_point *point, st
     buf_blob(&origin, layout);
     buf_append_bytes(&origin, buf_bytes(&s->map_rows));
     encode_inventory(point, s, &inventory);
-    struct record_batch b = {.key = {ORIGIN_KEY, INVENTORY_KEY},
+    struct record_batch b = {.key = {ORIGIN_KEY, INVENTORY_KEY, RESTORED_PROGRESS_KEY},
                              .value = {buf_bytes(&origin), buf_bytes(&inventory)},
-                             .count = 2};
+                             .count = 3};
     batch_wipe(&b, 0, KEYS_SYSTEM, 0, KEYS_SYSTEM + 1);
     batch_wipe(&b, 0, KEYS_JOB, 0, KEYS_JOB + 1);
     return batch_ingest(e, &b);

@@ -26,6 +26,9 @@
 #include "node/cluster/initial_layout.h"
 #include "shard/metadata.h"
 
+/* The row in which an unfinished replay records its progress. restored_prepare deletes it. */
+#define RESTORED_PROGRESS_KEY BYTES("\xff\xffr")
+
 struct restored_point {
     uint64_t cluster;                    /* The cluster that was backed up. */
     int64_t time_ms;                     /* The restore point, in Unix ms. */

@@ -1,10 +1,13 @@
 #include "features/backup/archive/replay.h"
 
 #include "base/date.h"
+#include "base/hash.h"
+#include "base/mem.h"
 #include "features/backup/archive/data_object.h"
 #include "features/backup/archive/index.h"
 #include "features/backup/archive/prefetch.h"
 #include "features/backup/archive/replay_batch.h"
+#include "features/backup/archive/replay_progress.h"
 #include "features/backup/archive/replay_txns.h"
 #include "features/backup/standby/standby_batch.h"
 #include "features/backup/archive/value_check.h"
@@ -21,6 +24,9 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+/* While the open transactions are larger, no progress is recorded. */
+constexpr uint64_t PROGRESS_TXNS_BYTES_MAX = 16u << 20;
+
 struct replay {
     const struct replay_options *options;
     struct replay_result *result;
@@ -31,6 +37,15 @@ struct replay {
     bool is_damaged;    /* The error is that an object is missing, altered or malformed. */
     uint64_t intact_ts; /* The plan_done_ts before that object. */
     struct standby_state standby; /* That of the cluster that was backed up. */
+    struct buf standby_row;       /* `standby` as it was stored */
+
+    struct replay_progress progress; /* of this replay */
+    struct replay_progress *earlier; /* from which it continues, or NULL */
+    uint64_t unrecorded_bytes;       /* of the objects since the engine's record */
+    bool has_clear;                  /* The batch has a CLEAR. */
+    bool lacks_record;               /* It was deleted, and the next step stores another one. */
+    bool is_in_step;                 /* Only a part of the current step may have been applied. */
+    bool must_start_over;            /* `earlier` is that of another plan. */
 
     /* The object that is being read. */
     struct plan_step step;
@@ -145,11 +160,18 @@ static void take_indexes(struct replay *r, struct bytes key, struct bytes value)
         (void)fail_malformed(r, "a catalog of indexes");
 }
 
+static void take_standby_state(struct replay *r, struct bytes value)
+{
+    buf_clear(&r->standby_row);
+    buf_append_bytes(&r->standby_row, value);
+    (void)standby_state_decode(value, &r->standby);
+}
+
 /* Checks a row that is written, and returns true if the engine must store it. */
 static bool take_row(struct replay *r, struct bytes key, struct bytes value)
 {
     if (r->options->is_raw) return is_kept(r, key);
-    if (standby_row_of(key) == STANDBY_ROW_STATE) (void)standby_state_decode(value, &r->standby);
+    if (standby_row_of(key) == STANDBY_ROW_STATE) take_standby_state(r, value);
     take_indexes(r, key, value);
     if (key.data[2] == KEYS_TXN) {
         if (!replay_txns_put(&r->txns, key, value)) (void)fail_malformed(r, "a transaction record");
@@ -178,6 +200,7 @@ static void write_row(struct replay *r, const struct effect *e)
 static void clear_slots(struct replay *r, uint16_t lo, uint16_t hi, uint64_t dbs)
 {
     replay_batch_clear(r->batch, lo, hi, dbs);
+    r->has_clear = true;
     if (lo || !(dbs & 1) || !r->indexes.size) return;
     struct buf before = r->indexes;
     r->indexes = (struct buf){0};
@@ -185,8 +208,19 @@ static void clear_slots(struct replay *r, uint16_t lo, uint16_t hi, uint64_t dbs
     buf_deinit(&before);
 }
 
+static bool delete_progress(struct replay *r)
+{
+    if (!r->options->continues || r->lacks_record) return true;
+    r->lacks_record = true;
+    return check_ingest(r, replay_progress_write(r->options->engine, NULL));
+}
+
+/* The steps after the record may be applied twice, because they write without reading. A CLEAR
+ * reads, and would find the keys of later steps. */
 static bool flush(struct replay *r)
 {
+    if (r->has_clear && !delete_progress(r)) return false;
+    r->has_clear = false;
     return !r->batch || check_ingest(r, replay_batch_flush(r->batch));
 }
 
@@ -298,7 +332,8 @@ static bool apply_entry(struct replay *r, struct bytes value)
     while ((more = effects_next(&effects, &e)) == 1) {
         if (e.op == EFFECT_CLEAR) clear(r, &e);
         if (e.op == EFFECT_DISCARD && r->batch && entry_applies_to(r, e.slot) &&
-            !check_ingest(r, replay_batch_discard(r->batch, (struct engine_range){e.key, e.value})))
+            !(flush(r) && check_ingest(r, replay_batch_discard(
+                                              r->batch, (struct engine_range){e.key, e.value}))))
             return false;
         if (e.op > EFFECT_TRASH) continue;
         if (!key_is_valid(e.key)) break;
@@ -317,6 +352,71 @@ static void replay_log(struct replay *r)
     }
 }
 
+/* ---- continuing ---- */
+
+/* Returns a hash of the options that affect the steps, or with `of_end` those that affect any row.
+ */
+static uint64_t hash_options(const struct replay *r, bool of_end)
+{
+    const struct replay_options *o = r->options;
+    SCOPED_BUF b = {0};
+    buf_u64(&b, catalog_archive(o->catalog)->cluster);
+    buf_u8(&b, o->is_raw), buf_u8(&b, o->checks_versions);
+    buf_append(&b, r->stores, sizeof r->stores);
+    if (of_end) buf_u64(&b, (uint64_t)o->to_ms);
+    if (of_end && o->layout) initial_layout_encode(o->layout, &b);
+    if (of_end && o->standby_source) buf_blob(&b, bytes_str(o->standby_source));
+    if (of_end && o->standby_source && o->standby_endpoint)
+        buf_blob(&b, bytes_str(o->standby_endpoint));
+    return hash64(buf_bytes(&b), 0);
+}
+
+static void encode_state(const struct replay *r, struct buf *out)
+{
+    size_t count = 0;
+    struct replay_txn **txns =
+        r->progress.is_finished ? NULL : replay_txns_decide(&r->txns, &count);
+    buf_u64(out, r->result->objid_max), buf_u64(out, (uint64_t)r->result->now_ms);
+    buf_u64(out, r->result->base_rows), buf_u64(out, r->result->entries);
+    buf_blob(out, buf_bytes(&r->feed_streams));
+    buf_blob(out, buf_bytes(&r->indexes));
+    buf_blob(out, r->progress.is_finished ? (struct bytes){0} : buf_bytes(&r->standby_row));
+    for (size_t i = 0; i < count; i++) buf_blob(out, txns[i]->key), buf_blob(out, txns[i]->value);
+    mem_free(txns);
+}
+
+/* Call it between two steps. */
+static bool record_progress(struct replay *r)
+{
+    if (!r->options->continues) return true;
+    if (!r->progress.is_finished && r->txns.bytes > PROGRESS_TXNS_BYTES_MAX) return true;
+    r->unrecorded_bytes = 0; /* A failed flush has lost the batch, so nothing may try again. */
+    if (!flush(r)) return false;
+    buf_clear(&r->progress.state);
+    encode_state(r, &r->progress.state);
+    r->lacks_record = false;
+    return check_ingest(r, replay_progress_write(r->options->engine, &r->progress));
+}
+
+/* Takes over the state of r->earlier, if `hash` shows that this replay would have reached it. */
+static bool adopt_progress(struct replay *r, uint64_t hash)
+{
+    struct reader in = reader_of(buf_bytes(&r->earlier->state));
+    r->result->objid_max = reader_u64(&in), r->result->now_ms = (int64_t)reader_u64(&in);
+    r->result->base_rows = reader_u64(&in), r->result->entries = reader_u64(&in);
+    buf_append_bytes(&r->feed_streams, reader_blob(&in));
+    buf_append_bytes(&r->indexes, reader_blob(&in));
+    struct bytes standby = reader_blob(&in);
+    if (standby.size) take_standby_state(r, standby);
+    while (!in.bad && reader_remaining(&in)) {
+        struct bytes key = reader_blob(&in), value = reader_blob(&in);
+        in.bad |= !replay_txns_put(&r->txns, key, value);
+    }
+    r->must_start_over = in.bad || hash != r->earlier->hash;
+    r->result->has_continued = !r->must_start_over;
+    return !r->must_start_over || fail(r, "the engine has the rows of another restore");
+}
+
 /* ---- the plan ---- */
 
 static void replay_step(struct replay *r, const struct archive *archive)
@@ -328,6 +428,7 @@ static void replay_step(struct replay *r, const struct archive *archive)
     r->intact_ts = r->step.done_ts;
     enum archive_result result =
         object->size ? data_reader_open(archive, object, &r->reader, &error) : ARCHIVE_OK;
+    r->is_in_step = result == ARCHIVE_OK;
     if (result != ARCHIVE_OK)
         (void)fail_reading(r, result, &error);
     else if (object->pieces[0].kind == PIECE_BASE)
@@ -336,6 +437,11 @@ static void replay_step(struct replay *r, const struct archive *archive)
         replay_log(r);
     data_reader_free(r->reader);
     r->reader = NULL;
+    if (has_failed(r)) return;
+    r->is_in_step = false;
+    replay_progress_add(&r->progress, &r->step);
+    r->unrecorded_bytes += object->size;
+    if (r->lacks_record || r->unrecorded_bytes >= batch_bytes_max(r)) (void)record_progress(r);
 }
 
 static bool report_progress(struct replay *r, uint64_t done, uint64_t total)
@@ -358,6 +464,24 @@ static uint64_t skip_foreign_part(const struct replay *r, struct data_object *o)
     return size;
 }
 
+/* Passes over the steps that the engine has, and adds their bytes to *done. */
+static enum archive_result skip_earlier_steps(struct replay *r, struct plan *plan, uint64_t *done,
+                                              struct object_error *error)
+{
+    enum archive_result result = ARCHIVE_OK;
+    while (r->progress.steps < r->earlier->steps &&
+           (result = plan_next(plan, &r->step, error)) == ARCHIVE_OK) {
+        *done += r->step.object.size;
+        (void)skip_foreign_part(r, &r->step.object);
+        replay_progress_add(&r->progress, &r->step);
+        plan_step_deinit(&r->step);
+    }
+    /* The record must name this replay's point before the engine gets any of its later entries. */
+    if ((result == ARCHIVE_OK || result == ARCHIVE_END) && adopt_progress(r, r->progress.hash))
+        (void)record_progress(r);
+    return result;
+}
+
 static bool replay_plan(struct replay *r)
 {
     struct plan *plan;
@@ -367,6 +491,7 @@ static bool replay_plan(struct replay *r)
     step_queue_init(&queue, catalog_archive(r->options->catalog), batch_bytes_max(r) / 2);
     enum archive_result result =
         plan_open(r->options->catalog, r->options->to_ms, r->options->full, &plan, &error);
+    if (result == ARCHIVE_OK && r->earlier) result = skip_earlier_steps(r, plan, &done, &error);
     while (!has_failed(r)) {
         while (result == ARCHIVE_OK && !step_queue_is_full(&queue) &&
                (result = plan_next(plan, &r->step, &error)) == ARCHIVE_OK) {
@@ -382,6 +507,8 @@ static bool replay_plan(struct replay *r)
     step_queue_deinit(&queue);
     if (plan && !has_failed(r)) r->intact_ts = plan_done_ts(plan);
     plan_free(plan);
+    bool is_interrupted = has_failed(r) || result != ARCHIVE_END;
+    if (is_interrupted && r->unrecorded_bytes && !r->is_in_step) (void)record_progress(r);
     if (result != ARCHIVE_OK && result != ARCHIVE_END) return fail_reading(r, result, &error);
     return !has_failed(r) && report_progress(r, done, done);
 }
@@ -648,15 +775,34 @@ static void select_slots(struct replay *r)
                    (size_t)(l->group[i].slot_hi - l->group[i].slot_lo));
 }
 
-static bool attempt(const struct replay_options *options, struct replay_result *result)
+/* The last writes depend on the rows, so they must not be repeated. */
+static bool write_all_rows(struct replay *r)
 {
-    struct replay r = {.options = options, .result = result};
+    const struct replay_options *o = r->options;
+    if (o->continues)
+        r->progress = (struct replay_progress){o->full, o->to_ms, .hash = hash_options(r, false)};
+    if (r->earlier && r->earlier->is_finished) return adopt_progress(r, hash_options(r, true));
+    if (!replay_input(r) || !delete_progress(r) ||
+        !(o->standby_source && r->batch ? begin_standby(r) : resolve_txns(r)) ||
+        !check_not_loading(r) || !write_last_rows(r))
+        return false;
+    r->progress.is_finished = true;
+    if (o->continues) r->progress.hash = hash_options(r, true);
+    return record_progress(r);
+}
+
+/* Continues from `earlier` unless it is NULL, and sets *must_start_over if that is of no use. */
+static bool attempt(const struct replay_options *options, struct replay_progress *earlier,
+                    struct replay_result *result, bool *must_start_over)
+{
+    struct replay r = {.options = options, .result = result, .earlier = earlier};
     *result = (struct replay_result){.to_ms = options->to_ms};
     select_slots(&r);
     if (options->engine) r.batch = replay_batch_new(options->engine);
-    bool good = replay_input(&r) &&
-                (options->standby_source && r.batch ? begin_standby(&r) : resolve_txns(&r)) &&
-                check_not_loading(&r) && write_last_rows(&r) && check_stored_values(&r);
+    bool good = write_all_rows(&r) && check_stored_values(&r);
+    *must_start_over = r.must_start_over;
+    buf_deinit(&r.progress.state);
+    buf_deinit(&r.standby_row);
     buf_deinit(&r.feed_streams);
     buf_deinit(&r.indexes);
     replay_batch_free(r.batch);
@@ -670,7 +816,8 @@ static bool empty_engine(const struct replay_options *options, struct replay_res
     if (!options->engine) return true;
     struct replay_batch *batch = replay_batch_new(options->engine);
     for (uint16_t slot = 0; slot < SLOT_COUNT; slot++) replay_batch_wipe(batch, slot);
-    int error = replay_batch_flush(batch);
+    int error = options->continues ? replay_progress_write(options->engine, NULL) : 0;
+    if (!error) error = replay_batch_flush(batch);
     replay_batch_free(batch);
     return check_ingest(&(struct replay){.result = result}, error);
 }
@@ -687,25 +834,51 @@ static bool avoid_damage(struct replay_options *next, int64_t intact_ms)
     return (next->full = plan_choose_full(c, intact_ms, next->full + 1)) != 0;
 }
 
-bool replay_run(const struct replay_options *options, struct replay_result *result)
+/* The engine may have more steps than its record says, so the point must not be an earlier one. */
+static bool may_continue(const struct replay_options *o, struct replay_progress *earlier)
+{
+    return replay_progress_read(o->engine, earlier) && o->to_ms >= earlier->to_ms &&
+           (!o->full || o->full == earlier->full) &&
+           plan_choose_full(o->catalog, o->to_ms, earlier->full + 1) == earlier->full;
+}
+
+static bool run_attempts(const struct replay_options *options, struct replay_progress *earlier,
+                         struct replay_result *result)
 {
     struct replay_options next = *options;
     char damage[REPLAY_ERROR_MAX] = "", time[DATE_SIZE];
+    bool must_start_over;
     if (!next.full && next.catalog) next.full = plan_choose_full(next.catalog, next.to_ms, 0);
-    while (!attempt(&next, result)) {
+    uint64_t newest_full = next.full;
+    if (earlier) next.full = earlier->full;
+    for (; !attempt(&next, earlier, result, &must_start_over); earlier = NULL) {
         int64_t intact_ms = result->intact_ms;
-        if (options->full || !avoid_damage(&next, intact_ms)) {
+        if (earlier && (must_start_over || (intact_ms >= 0 && next.full != newest_full))) {
+            next.full = newest_full;
+        } else if (options->full || !avoid_damage(&next, intact_ms)) {
             size_t size = strlen(result->error);
             if (intact_ms > 0 && plan_choose_full(next.catalog, intact_ms, 0))
                 (void)snprintf(result->error + size, REPLAY_ERROR_MAX - size,
                                "; the last restore point before the damage is %s",
                                date_format(intact_ms, DATE_EXACT, time));
             return false;
+        } else if (!damage[0]) {
+            memcpy(damage, result->error, sizeof damage);
         }
-        if (!damage[0]) memcpy(damage, result->error, sizeof damage);
         result->error[0] = 0;
         if (!empty_engine(options, result)) return false;
     }
     memcpy(result->damage, damage, sizeof damage);
     return true;
+}
+
+bool replay_run(const struct replay_options *options, struct replay_result *result)
+{
+    struct replay_progress earlier = {0};
+    *result = (struct replay_result){.intact_ms = -1};
+    bool continues = options->continues && may_continue(options, &earlier);
+    bool good = (continues || !options->continues || empty_engine(options, result)) &&
+                run_attempts(options, continues ? &earlier : NULL, result);
+    buf_deinit(&earlier.state);
+    return good;
 }

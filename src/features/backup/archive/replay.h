@@ -59,6 +59,9 @@ struct replay_options {
     /* Must have no rows in any slot. NULL makes a dry run, which reads, checks and resolves
      * everything, but stores nothing. */
     struct engine *engine;
+    /* Record the progress in the engine, and continue from its record if that suits these options.
+     * Otherwise delete its rows first. It excludes `keep` and a supplement. */
+    bool continues;
     /* Fail if a value is malformed (value_check.h). The first option checks the whole value of each
      * key in the engine. The second checks every meta row, even if the log overwrites it. */
     bool checks_values, checks_versions;
@@ -95,11 +98,12 @@ struct replay_result {
     /* After a failure: the last point before a damaged part of the log, 0 if a base is damaged, and
      * -1 if damage is not the cause. */
     int64_t intact_ms;
+    bool has_continued; /* It has used the rows of an earlier replay. */
 };
 
 /* Returns false with a message in result->error if the point is not restorable, an object is
  * missing or damaged, the engine fails, or `progress` cancels. The engine's contents must then be
- * discarded. */
+ * discarded, or be given to a replay that `continues`. */
 bool replay_run(const struct replay_options *options, struct replay_result *result);
 
 #endif

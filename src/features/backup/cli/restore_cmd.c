@@ -111,26 +111,31 @@ static bool plan_layout(struct restore *r)
 
 static bool check_space(struct restore *r)
 {
-    return r->args->force ||
-           restore_layout_fits(&r->layout, r->args->layout.id, io_disk_free_bytes(host_io(r->host)),
-                               r->args->dir, r->error, sizeof r->error);
+    int64_t free_bytes = io_disk_free_bytes(host_io(r->host));
+    if (free_bytes >= 0) free_bytes += (int64_t)r->engine->ops->disk_bytes(r->engine);
+    return r->args->force || restore_layout_fits(&r->layout, r->args->layout.id, free_bytes,
+                                                 r->args->dir, r->error, sizeof r->error);
 }
 
-/* Locks the directory, marks it as incomplete, and creates an empty engine in it. */
+/* Locks the directory, marks it as incomplete, and opens its engine, which is new or that of an
+ * earlier attempt. */
 static bool open_directory(struct restore *r)
 {
     const char *dir = r->args->dir;
     char path[PATH_MAX];
     r->host = host_new(&(struct host_options){.data_dir = dir, .backend = HOST_EPOLL}, r->error,
                        sizeof r->error);
-    if (!r->host || !restore_dir_begin(host_io(r->host), dir, r->error, sizeof r->error) ||
-        !check_space(r))
+    if (!r->host || !restore_dir_begin(host_io(r->host), dir, r->source->archive.keys, r->error,
+                                       sizeof r->error))
         return false;
     /* The keyring owns the master keys from here on. The catalog keeps borrowing them. */
     struct master_keys *masters = r->source->archive.keys;
     r->source->archive.keys = NULL;
-    if (!keyring_open(host_io(r->host), masters, &r->keyring, r->error, sizeof r->error))
+    if (!keyring_open(host_io(r->host), masters, &r->keyring, r->error, sizeof r->error)) {
+        size_t size = strlen(r->error);
+        snprintf(r->error + size, sizeof r->error - size, "\nTo start over, empty '%s'.", dir);
         return false;
+    }
     snprintf(path, sizeof path, "%s/engine", dir);
     struct engine_rocks_options options = {.path = path,
                                            .cache_bytes = (r->args->memory_mib << 20) / 16,
@@ -139,7 +144,9 @@ static bool open_directory(struct restore *r)
                                            .due_of = sweep_row_due_ms,
                                            .small_reserve = true};
     r->engine = engine_rocks_open(&options, r->error, sizeof r->error);
-    return r->engine != NULL;
+    if (!r->engine && restore_dir_start_over(dir, r->error, sizeof r->error))
+        r->engine = engine_rocks_open(&options, r->error, sizeof r->error);
+    return r->engine && check_space(r);
 }
 
 static bool write_rows(struct restore *r)
@@ -147,6 +154,7 @@ static bool write_rows(struct restore *r)
     struct replay_options replay = replay_options_of(r->args, r->source, r->to_ms);
     struct replay_result result;
     replay.engine = r->engine;
+    replay.continues = true;
     replay.layout = r->layout.node_count ? &r->layout : NULL;
     replay.node = r->args->layout.id;
     replay.progress = show_replay;
@@ -165,6 +173,7 @@ static bool write_rows(struct restore *r)
         memcpy(r->error, result.error, sizeof r->error);
         return false;
     }
+    if (result.has_continued) puts("continued an earlier restore");
     backup_warn_of_damage(&result, r->to_ms);
     r->to_ms = result.to_ms;
     struct restored_point point = {.cluster = r->source->archive.cluster,
@@ -258,7 +267,7 @@ static int parse_arguments(struct restore_args *a, int argc, char **argv)
          .help = "The time to restore. " BACKUP_TIME_HELP " Default: the newest restore point."},
         {"dir", OPTION_TEXT, &a->dir, .value = "DIR",
          .help = "The data directory to create. It must be missing or empty, or be left by a "
-                 "restore that did not finish. Default: none."},
+                 "restore that did not finish, which then continues. Default: none."},
         LAYOUT_OPTIONS(a->layout),
         {"standby", OPTION_FLAG, &a->standby,
          .help = "Create a standby: a read-only cluster that continues the restore as "

@@ -239,7 +239,10 @@ def a_failed_or_killed_restore_is_never_served_and_can_be_repeated(env):
 
     for path in lost:
         os.rename(f"{env.dir}/{path.name}", path)
-    run([*restore_command(n, source), "--if-empty"], check=True)
+    done = run([*restore_command(n, source), "--if-empty"], check=True)
+    expect("continued an earlier restore" in done.stdout, done.stdout)
+    whole = run([env.synod, "restore", "--from", *source, "--dir", f"{env.dir}/whole"], check=True)
+    expect(done.stdout.splitlines()[-1] == whole.stdout.splitlines()[-1], "the fingerprints differ")
     refused(restore_command(n, source), "not empty")
     expect(c.up().execute("GET", "planted-key") == b"second-planted-value")
     c.down()

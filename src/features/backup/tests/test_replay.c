@@ -8,6 +8,7 @@
 #include "object_store/object_memory.h"
 #include "features/backup/archive/plan.h"
 #include "features/backup/archive/replay.h"
+#include "features/backup/archive/replay_progress.h"
 #include "base/mem.h"
 #include "base/prng.h"
 #include "redis/internal/participant.h"
@@ -18,6 +19,7 @@
 #include "store/memtable.h"
 #include "store/engine_mem.h"
 
+#include <errno.h>
 #include <stdio.h>
 
 #define UNITS      8 /* Groups consist of whole units of slots. */
@@ -877,6 +879,81 @@ TEST(any_failure_of_the_store_or_the_engine_fails_the_replay)
 }
 
 /* Deletes the last object that the plan for `ms` reads for a base, or for the log. */
+/* Returns the rows without the record of the progress. */
+static void read_slots(const struct restored *r, struct buf *all)
+{
+    assert_int_equal(replay_progress_write(r->engine, NULL), 0);
+    (void)read_all(r, all);
+}
+
+struct failing_ops {
+    struct engine_ops ops; /* must be first */
+    const struct engine_ops *inner;
+    uint64_t ingests_left;
+    bool fails_once;
+};
+
+static int ingest_or_fail(struct engine *e, struct engine_source *source)
+{
+    struct failing_ops *f = (struct failing_ops *)(void *)e->ops;
+    if (f->ingests_left) return f->ingests_left--, f->inner->ingest(e, source);
+    if (f->fails_once) f->ingests_left = UINT64_MAX;
+    return -EIO;
+}
+
+/* Lets that many ingestions succeed. An engine that accepts no later ones stands for a process that
+ * is killed. Returns true if the replay has ended nevertheless. */
+static bool interrupt(struct world *w, struct replay_options options, uint64_t ingests)
+{
+    struct engine *e = options.engine;
+    struct failing_ops failing = {*e->ops, e->ops, ingests, below(w, 2)};
+    failing.ops.ingest = ingest_or_fail;
+    e->ops = &failing.ops;
+    bool has_ended = replay_run(&options, &(struct replay_result){0});
+    e->ops = failing.inner;
+    return has_ended;
+}
+
+static void interrupt_by_outage(struct world *w, struct replay_options options)
+{
+    object_memory_set_faults(w->archive.store,
+                             (struct object_faults){.unreachable_from_call = 1 + below(w, 200)});
+    (void)replay_run(&options, &(struct replay_result){0});
+    object_memory_set_faults(w->archive.store, (struct object_faults){0});
+}
+
+/* The oldest full backup has the longest plans. */
+TEST(a_replay_that_continues_interrupted_ones_has_the_same_rows, VERIFY)
+{
+    unsigned continued = 0, rounds = 0;
+    for (uint64_t seed = 0; seed < test_rounds(10); seed++) {
+        struct world *w = world_new(seed);
+        int64_t newest_ms = catalog_status(w->catalog).restorable_ms;
+        int64_t first_ms = newest_ms - below(w, MS_MAX / 2);
+        struct replay_options options = {.catalog = w->catalog,
+                                         .full = catalog_fulls(w->catalog, &(uint32_t){0})->id,
+                                         .continues = true,
+                                         .batch_bytes = 1u << (9 + seed % 5)};
+        for (uint64_t ingests = 0, has_ended = false; !has_ended; ingests++, rounds++) {
+            SCOPED_BUF expected = {0}, actual = {0};
+            struct restored r = {.disk = engine_mem_disk_new()};
+            options.engine = r.engine = engine_mem_open(r.disk);
+            options.to_ms = first_ms;
+            has_ended = interrupt(w, options, ingests);
+            if (below(w, 2)) options.to_ms = newest_ms - below(w, MS_MAX - 5);
+            if (!below(w, 3)) interrupt_by_outage(w, options);
+            if (!replay_run(&options, &r.result)) fail_msg("%s", r.result.error);
+            struct restored whole = restore(w, (struct replay_options){.to_ms = options.to_ms});
+            read_slots(&r, &actual), read_slots(&whole, &expected);
+            assert_true(whole.good && bytes_equal(buf_bytes(&actual), buf_bytes(&expected)));
+            continued += r.result.has_continued;
+            restored_free(&r), restored_free(&whole);
+        }
+        world_free(w);
+    }
+    assert_true(continued > rounds / 4);
+}
+
 static void delete_last_object(struct world *w, int64_t ms, uint64_t full, uint8_t kind,
                                char name[OBJECT_NAME_MAX])
 {
