@@ -47,6 +47,12 @@ static struct bytes delta_get(struct bloom_filter *f, uint64_t page, bool *misse
     return f->has_deltas ? row_get(f, DELTA_ROW(page), missed) : (struct bytes){0};
 }
 
+uint64_t bloom_rows_end(const struct bloom_filter *f)
+{
+    uint64_t pages = (bloom_header_array_bytes(bloom_header_of(f)) + BLOOM_PAGE - 1) / BLOOM_PAGE;
+    return PAGE_ROW(f->has_deltas ? pages : f->pages_end);
+}
+
 static bool has_missed(const struct bloom_filter *f)
 {
     return f->ahead.active || f->view->missed;

@@ -63,6 +63,8 @@ enum bloom_added {
 };
 enum bloom_added bloom_add(struct bloom_filter *f, struct bytes item);
 
+/* Returns a number above the names of all rows of the filter. */
+uint64_t bloom_rows_end(const struct bloom_filter *f);
 /* Calls `each` in order for the pages that have rows and overlap the array's bytes [from, to),
  * until it returns false. `at` is the page's offset in the array. */
 typedef bool bloom_page_fn(void *ctx, uint64_t at, const uint8_t page[BLOOM_PAGE]);

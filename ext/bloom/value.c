@@ -141,6 +141,15 @@ static const char *encoding(struct view *v, const struct object *o)
     return "raw";
 }
 
+static uint64_t rows_end(struct view *v, const struct object *o)
+{
+    struct bloom_filter f;
+    if (!bloom_open(v, o, &f)) return 0;
+    uint64_t end = bloom_rows_end(&f);
+    bloom_end(&f, BYTES(""));
+    return end;
+}
+
 static const struct value_type bloom_type = {.name = BLOOM_TYPE_NAME,
                                              .shape = VALUE_WHOLE,
                                              .record_type = RECORD_MODULE,
@@ -150,5 +159,6 @@ static const struct value_type bloom_type = {.name = BLOOM_TYPE_NAME,
                                              .entry_is_valid = bloom_row_is_valid,
                                              .bytes_are_valid = bloom_inline_is_valid,
                                              .number = OBJECT_BLOOM,
-                                             .put_commands = put_commands};
+                                             .put_commands = put_commands,
+                                             .rows_end = rows_end};
 EXTENSION_ADD(value_types, bloom_type);

@@ -1,4 +1,5 @@
 #include "ext/recover/accept_loss.h"
+#include "ext/recover/discard.h"
 #include "cli/clock.h"
 #include "cli/commands.h"
 #include "cli/request.h"
@@ -39,14 +40,17 @@ static void report_step(struct loss *l, const struct client_reply *step)
         l->is_reported[slot] = true;
     }
     if (!is_new) return; /* A change of the leader has undone the first attempt. */
-    uint64_t keys = (uint64_t)item[3].integer + (step->count - 4) / 2;
+    uint64_t keys = (uint64_t)item[3].integer;
+    for (size_t i = 4; i + 1 < step->count; i += 2) keys += item[i].integer < DISCARD_ONLY_GROUPS;
     printf("  slots %" PRId64 "-%" PRId64 ": %" PRIu64 " keys, %" PRId64
            " of them with unreadable names\n",
            item[0].integer, item[1].integer - 1, keys, item[3].integer);
     for (size_t i = 4; i + 1 < step->count; i += 2) {
-        printf("    database %" PRId64 ": ", item[i].integer);
+        printf("    database %" PRId64 ": ", item[i].integer % DISCARD_ONLY_GROUPS);
         print_name(item[i + 1].text);
-        putchar('\n');
+        puts(item[i].integer < DISCARD_ONLY_GROUPS
+                 ? ""
+                 : " (only its consumer groups and idempotency tokens; the entries stay)");
     }
     l->keys += keys;
     if (!l->needed_ms || item[2].integer < l->needed_ms) l->needed_ms = item[2].integer;

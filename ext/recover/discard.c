@@ -6,23 +6,26 @@
 #include "redis/index/anchor_row.h"
 #include "redis/index/catalog.h"
 #include "redis/types/value_type.h"
+#include "redis/encoding/string_value.h"
+#include "redis/encoding/zset.h"
 #include "shard/effects.h"
+#include "shard/row_copies.h"
 
 /* The engine drops an unreadable range only if its bounds are at most this long. */
 #define BOUND_BYTES 15
-/* A larger value with rows in a lost range counts as incomplete, because the proof of the opposite
- * keeps all its rows in memory. */
-#define CHECKED_BYTES_MAX (64u << 20)
+/* The check of a collection frees the rows that it has read once they exceed this size. */
+#define CHECKED_BYTES_MAX (4u << 20)
 
 struct slot_work {
     struct discard *discard;
     struct view *view;
     struct layers *layers;
     uint16_t slot;
-    struct range_set discarded, unscannable;
+    struct layers_pin *pin;
+    struct row_copies copies;
+    struct range_set discarded;
     struct map owners, expiry_rows; /* The object ids and the hashed expiry rows that stay. */
     struct key_counts_slot kept[KEYS_DATABASES], deleted[KEYS_DATABASES];
-    uint64_t value_bytes;
     struct buf found;
     bool has_failed;
 };
@@ -90,21 +93,7 @@ bool discard_is_needed(const struct discard *d, uint16_t slot)
 /* Visits the readable rows in ascending order, until `each` returns false. */
 static void each_row(struct slot_work *w, struct engine_range range, view_each *each)
 {
-    const struct range_set *unscannable = &w->unscannable;
-    enum engine_result result = ENGINE_ABSENT;
-    while (result == ENGINE_ABSENT && bytes_compare(range.lo, range.hi) < 0) {
-        struct engine_range part = range;
-        if (range_set_covers(unscannable, part.lo)) {
-            struct bytes end = range_set_at(unscannable, range_set_find(unscannable, part.lo)).hi;
-            if (bytes_compare(end, part.hi) < 0) part.hi = end;
-            result = layers_range_salvaged(w->layers, part, each, w);
-        } else {
-            (void)range_set_stop_at(unscannable, &part, false);
-            result = layers_range(w->layers, part.lo, part.hi, false, true, each, w);
-        }
-        range.lo = part.hi;
-    }
-    w->has_failed |= result == ENGINE_E_IO;
+    w->has_failed |= layers_range_readable(w->layers, range, each, w) == ENGINE_E_IO;
 }
 
 /* Makes a readable row survive the DISCARD. */
@@ -112,61 +101,204 @@ static bool keep_row(void *ctx, struct bytes key, struct bytes value)
 {
     struct slot_work *w = ctx;
     w->discard->rows_read++;
-    w->value_bytes += value.size;
     if (range_set_covers(&w->discarded, key)) view_put(w->view, key, value);
     return !w->view->missed;
 }
 
-static enum view_result get_and_keep(void *ctx, struct bytes key, struct bytes *value)
+/* The result stays valid until w->copies is freed. */
+static enum view_result get_copy(void *ctx, struct bytes key, struct bytes *value)
 {
     struct slot_work *w = ctx;
-    enum engine_result result = layers_get(w->layers, key, true, value);
-    if (result == ENGINE_FOUND) (void)keep_row(w, key, *value);
+    SCOPED_BUF read = {0};
+    if (row_copies_find(&w->copies, key, value)) return VIEW_FOUND;
+    w->discard->rows_read++;
+    enum engine_result result = layers_pin_fetch(w->pin, key, &read);
+    if (result == ENGINE_FOUND) *value = row_copies_add(&w->copies, key, buf_bytes(&read));
     return result == ENGINE_FOUND ? VIEW_FOUND : result == ENGINE_ABSENT ? VIEW_ABSENT : VIEW_MISS;
 }
 
 /* ---- keys ---- */
 
-/* Keeps the rows of a collection. Returns false if one of them is unreadable. */
-static bool keep_maps(struct slot_work *w, const struct object *o)
+static void check_begin(struct slot_work *w, struct view *v)
+{
+    view_init(v);
+    view_begin(v, &(struct view_source){get_copy, NULL, w}, 0, 0, 1, 0, SLOT_COUNT);
+}
+
+static void check_end(struct slot_work *w, struct view *v)
+{
+    view_deinit(v);
+    row_copies_free(&w->copies);
+}
+
+/* Adds an entry of map number `map` to the collection that replaces a damaged one. */
+typedef void entry_fn(struct collection *to, unsigned map, const struct counted_map_cursor *from);
+
+struct walk {
+    const struct object *object;
+    unsigned map;
+    entry_fn *each; /* may be NULL */
+    struct collection *to;
+    uint64_t rank;
+};
+
+/* Reads some entries from k->rank on, and sets that to the next one, or to 0 at the end. Returns
+ * false if one of them is unreadable. */
+static bool walk_step(struct slot_work *w, struct walk *k)
 {
     struct view v;
     struct collection c;
     struct counted_map_cursor at;
-    view_init(&v);
-    view_begin(&v, &(struct view_source){get_and_keep, NULL, w}, 0, 0, 1, 0, SLOT_COUNT);
-    collection_open(&v, o, &c);
-    for (unsigned i = 0; i < COLLECTION_MAPS; i++)
-        for (bool more = counted_map_at(&c.map[i], 0, &at); more;)
-            more = counted_map_next(&c.map[i], &at);
-    bool is_complete = !v.missed;
+    check_begin(w, &v);
+    collection_open(&v, k->object, &c);
+    if (k->to && k->to->rows.last_id < c.rows.last_id) k->to->rows.last_id = c.rows.last_id;
+    bool more = k->rank < c.map[k->map].count && counted_map_at(&c.map[k->map], k->rank, &at);
+    while (more) {
+        if (k->each) k->each(k->to, k->map, &at);
+        more = ++k->rank < c.map[k->map].count && counted_map_next(&c.map[k->map], &at);
+        if (w->copies.bytes > CHECKED_BYTES_MAX) break;
+    }
+    if (!more) k->rank = 0;
+    bool is_readable = !v.missed;
     view_refuse(&v, VIEW_RETRY_LATER); /* The collection then closes without a write. */
     collection_end(&c);
-    view_deinit(&v);
-    return is_complete;
+    check_end(w, &v);
+    return is_readable;
 }
 
-/* Keeps the rows of a value, unless some of them may be lost. */
-static bool keep_elements(struct slot_work *w, const struct object *o)
+static bool walk_map(struct slot_work *w, struct walk k)
+{
+    do
+        if (!walk_step(w, &k)) return false;
+    while (k.rank);
+    return true;
+}
+
+static void append_entry(struct collection *to, unsigned map, const struct counted_map_cursor *from)
+{
+    struct counted_map_cursor end;
+    (void)counted_map_at(&to->map[map], to->map[map].count, &end);
+    (void)counted_map_append(&to->map[map], &end, from->key, from->value);
+}
+
+static void add_member(struct collection *to, unsigned map, const struct counted_map_cursor *from)
+{
+    struct zset_entry entry = map ? zset_at_hash(from) : zset_at(from);
+    struct zset_found found;
+    (void)zset_lookup(to, entry.member, &found);
+    (void)zset_put(to, &entry, &found);
+}
+
+/* The field's tag has its expiry (redis/encoding/fields.h). */
+static void add_field(struct collection *to, unsigned map, const struct counted_map_cursor *from)
+{
+    struct reader value = reader_of(from->value);
+    struct counted_map_cursor at;
+    SCOPED_BUF key = {0};
+    uint64_t tag = reader_varint(&value), ms = !to->o.numbered ? tag : tag & 1 ? tag >> 1 : 0;
+    append_entry(to, map, from);
+    if (!ms) return;
+    be64_put(buf_reserve(&key, 8), ms);
+    key.size = 8;
+    buf_append_bytes(&key, from->key);
+    (void)counted_map_find(&to->map[1], buf_bytes(&key), &at);
+    (void)counted_map_insert(&to->map[1], &at, buf_bytes(&key), (struct bytes){0});
+}
+
+/* What becomes of a key. A rebuilt one gets new rows from its readable maps. */
+enum fate : uint8_t { KEPT, REBUILT, DELETED };
+
+static void rebuild(struct slot_work *w, const struct object *o, entry_fn *each, unsigned first,
+                    unsigned end)
+{
+    struct collection c;
+    if (o->live_bytes > w->view->effects_max / 2) {
+        buf_clear(&w->discard->oversized);
+        buf_append_bytes(&w->discard->oversized, o->key);
+        return view_refuse(w->view, VIEW_EFFECTS_TOO_LARGE);
+    }
+    collection_new(w->view, o, o->type, &c);
+    c.o.expire_ms = o->expire_ms;
+    c.o.numbered = o->numbered && o->type == OBJECT_HASH;
+    for (unsigned map = first; map < end; map++)
+        w->has_failed |= !walk_map(w, (struct walk){o, map, each, &c});
+    collection_end(&c);
+}
+
+/* Each map of a sorted set has all its data, and the second map of a hash is only an index. The
+ * third map of a stream has its consumer groups. */
+static enum fate check_collection(struct slot_work *w, const struct object *o)
+{
+    unsigned readable = 0;
+    for (unsigned map = 0; map < COLLECTION_MAPS; map++)
+        readable |= (unsigned)walk_map(w, (struct walk){o, map}) << map;
+    if (readable == (1u << COLLECTION_MAPS) - 1) return KEPT;
+    if (o->hidden) return DELETED;
+    if (o->type == OBJECT_ZSET && readable & 3) {
+        rebuild(w, o, add_member, !(readable & 1), 1 + !(readable & 1));
+    } else if (o->type == OBJECT_HASH && readable & 1) {
+        rebuild(w, o, add_field, 0, 1);
+    } else if (o->type == OBJECT_STREAM && (readable & 3) == 3) {
+        rebuild(w, o, append_entry, 0, 2);
+        buf_u8(&w->discard->named, DISCARD_ONLY_GROUPS | w->view->db);
+        buf_blob(&w->discard->named, o->key);
+    } else {
+        return DELETED;
+    }
+    return REBUILT;
+}
+
+/* For a value whose rows have the numbers below `end`. Any of them may be absent. */
+static bool has_all_numbers(struct slot_work *w, const struct object *o, uint64_t end)
+{
+    SCOPED_BUF row = {0}, value = {0};
+    for (uint64_t number = 0; number < end; number++) {
+        uint8_t name[8];
+        be64_put(name, number);
+        keys_sub(&row, o->slot, o->objid, bytes_of(name + 4, 4));
+        if (range_set_covers(&w->discarded, buf_bytes(&row)) &&
+            layers_pin_fetch(w->pin, buf_bytes(&row), &value) == ENGINE_E_IO)
+            return false;
+    }
+    return true;
+}
+
+static bool has_all_extension_rows(struct slot_work *w, const struct object *o)
+{
+    struct view v;
+    const struct value_type *type = value_type_of(o->type);
+    if (!type->rows_end) return w->discard->has_unknown_type = true;
+    check_begin(w, &v);
+    uint64_t end = type->rows_end(&v, o);
+    bool is_readable = !v.missed;
+    check_end(w, &v);
+    return is_readable && has_all_numbers(w, o, end);
+}
+
+static enum fate check_value(struct slot_work *w, const struct object *o)
+{
+    if (object_type_is_extension(o->type)) return has_all_extension_rows(w, o) ? KEPT : DELETED;
+    if (!object_type_is_bytes(o->type)) return check_collection(w, o);
+    return has_all_numbers(w, o, (o->count - 1) / string_value_chunk_bytes(o) + 1) ? KEPT : DELETED;
+}
+
+/* Keeps the rows of a value, unless one of them is unreadable. */
+static enum fate keep_elements(struct slot_work *w, const struct object *o)
 {
     SCOPED_BUF lo = {0}, hi = {0};
     keys_sub(&lo, o->slot, o->objid, (struct bytes){0});
     keys_sub(&hi, o->slot, o->objid + 1, (struct bytes){0});
-    struct engine_range rows = {buf_bytes(&lo), buf_bytes(&hi)};
-    if (!o->objid || !range_set_overlaps(&w->discarded, rows)) return true;
-    if (object_type_is_extension(o->type) || o->live_bytes > CHECKED_BYTES_MAX) return false;
-    struct view_mark before = view_mark(w->view);
-    w->value_bytes = 0;
-    if (object_type_is_bytes(o->type)) each_row(w, rows, keep_row);
-    if (object_type_is_bytes(o->type) ? w->value_bytes == o->count : keep_maps(w, o)) return true;
-    view_rewind(w->view, before);
-    return false;
+    struct engine_range rows = {buf_bytes(&lo), buf_bytes(&hi)}, part;
+    if (!o->objid || !range_set_overlaps(&w->discarded, rows)) return KEPT;
+    enum fate fate = check_value(w, o);
+    while (fate == KEPT && range_set_next_part(&w->discarded, &rows, &part))
+        if (range_set_covers(&w->discarded, part.lo)) each_row(w, part, keep_row);
+    return fate;
 }
 
 static void keep_expiry(struct slot_work *w, uint8_t db, const struct object *o)
 {
     SCOPED_BUF row = {0};
-    w->view->db = db;
     if (range_set_overlaps(&w->discarded, KINDS(w->slot, KEYS_FIELD_EXPIRY, KEYS_DB_EXPIRY)))
         fields_index_now(w->view, o);
     if (o->expire_ms < 0) return;
@@ -181,9 +313,11 @@ static bool visit_key(void *ctx, struct bytes row, struct bytes value)
     struct object o;
     if ((w->has_failed |= !object_decode(row, value, &o))) return false;
     uint8_t db = keys_meta_db(row);
-    bool stays = keep_elements(w, &o);
-    if (stays) (void)keep_row(w, row, value);
-    if (stays && o.objid) map_put(&w->owners, o.objid, w);
+    if (!(o.hidden = db == KEYS_HIDDEN_DB)) w->view->db = db;
+    enum fate fate = keep_elements(w, &o);
+    bool stays = fate != DELETED;
+    if (fate == KEPT) (void)keep_row(w, row, value);
+    if (fate == KEPT && o.objid) map_put(&w->owners, o.objid, w);
     if (!stays) view_del(w->view, row);
     if (db == KEYS_HIDDEN_DB) return true;
     struct key_counts_slot *count = stays ? &w->kept[db] : &w->deleted[db];
@@ -274,23 +408,23 @@ static void discard_index_rows(struct slot_work *w)
          slot++) {
         struct bounds run;
         struct engine_range rows = kinds(&run, slot, KEYS_INDEX, KEYS_INDEX);
-        if (layers_range(w->layers, rows.lo, rows.hi, false, true, find_row, w) != ENGINE_ABSENT)
-            effects_discard(&v->effects, rows.lo, rows.hi);
+        if (has_row(w, rows)) effects_discard(&v->effects, rows.lo, rows.hi);
     }
 }
 
 static void keep_catalog(struct slot_work *w, uint8_t kind)
 {
-    struct bytes value;
-    w->has_failed |= get_and_keep(w, KINDS(w->slot, kind, kind).lo, &value) == VIEW_MISS;
+    struct bounds run;
+    struct bytes key = kinds(&run, w->slot, kind, kind).lo, value;
+    enum engine_result result = layers_get(w->layers, key, true, &value);
+    if (result == ENGINE_FOUND) (void)keep_row(w, key, value);
+    w->has_failed |= result == ENGINE_E_IO;
 }
 
 bool discard_slot(struct discard *d, struct view *v, uint16_t slot)
 {
-    struct slot_work w = {d, v, d->shard->layers, slot};
+    struct slot_work w = {d, v, d->shard->layers, slot, layers_pin_new(d->shard->layers)};
     find_discarded(d->lost, slot, &w.discarded);
-    range_set_add_all(&w.unscannable, d->lacking);
-    range_set_add_all(&w.unscannable, &w.discarded);
     for (uint32_t i = 0; i < w.discarded.count; i++)
         effects_discard(&v->effects, range_set_at(&w.discarded, i).lo,
                         range_set_at(&w.discarded, i).hi);
@@ -304,7 +438,8 @@ bool discard_slot(struct discard *d, struct view *v, uint16_t slot)
     each_row(&w, KINDS(slot, KEYS_EXPIRY, KEYS_TOKEN_EXPIRY), visit_expiry_row);
     each_row(&w, KINDS(slot, KEYS_IDEMPOTENCY, KEYS_IDEMPOTENCY), visit_token);
     correct_counts(&w);
-    range_set_deinit(&w.discarded), range_set_deinit(&w.unscannable);
+    layers_pin_free(w.pin);
+    range_set_deinit(&w.discarded);
     map_deinit(&w.owners), map_deinit(&w.expiry_rows);
     buf_deinit(&w.found);
     return !w.has_failed;

@@ -3,8 +3,8 @@
  * A step covers the first slots in [start, end) that have lost keys, in one group that this node
  * leads. The reply is nil if there are none. Otherwise it has the step's first slot, the slot after
  * its last one, the time that a restore point needs to have the keys, the number of lost keys with
- * an unknown name, and the database and the name of each other one. APPLY proposes the step, and
- * does not wait for the result. Repeating it is harmless. */
+ * an unknown name, and the database and the name of each other one (discard.named). APPLY proposes
+ * the step, and does not wait for the result. Repeating it is harmless. */
 #include "base/array.h"
 #include "ext/recover/discard.h"
 #include "node/core/event_log.h"
@@ -60,7 +60,8 @@ static const char *refusal_of(const struct step *s, struct view *v)
     SCOPED_BUF lo = {0}, hi = {0};
     keys_slot(&lo, v->slot_lo), keys_kind(&hi, v->slot_lo, KEYS_FEED_CATALOG);
     if (range_set_overlaps(s->discard.lost, (struct engine_range){buf_bytes(&lo), buf_bytes(&hi)}))
-        return "the cluster map or the group's transactions may be among them; restore a backup";
+        return "the cluster map or the group's transactions may be among them; run `synod "
+               "repair --from TARGET`, or without a backup `synod recover --salvage`";
     if (shard_is_following(s->group->shard))
         return "the cluster follows another one; create the standby or the migration again";
     if (!feed_catalog_get(v, &feeds)) return NULL;
@@ -85,6 +86,8 @@ static void step_run(void *ctx, struct view *v)
            discard_is_needed(&s->discard, s->next) && is_quiet(s->group, s->next))
         if (!discard_slot(&s->discard, v, s->next++))
             s->refusal = "other rows of their slot are unreadable too; retry after the scrub";
+    if (s->discard.has_unknown_type)
+        s->refusal = "this build lacks the extension for a value in their slot; use a full build";
     if (v->refused && !s->refusal)
         s->refusal = "the changes to their slot exceed a log entry; delete some of its other keys";
     s->is_computed = !s->refusal && !v->missed && s->next > s->first;
@@ -126,15 +129,21 @@ static void step_reply(const struct step *s, struct reply *out)
 static void step_take(struct step *s, struct reply *out)
 {
     struct group *g = s->group;
-    struct range_set lacking = {0};
     enum shard_result result = SHARD_REFUSED;
-    s->discard.lacking = &lacking;
-    if (group_accepts_commands(g) && group_can_write(g) && repair_prepare_loss(g, &lacking))
+    if (group_accepts_commands(g) && group_can_write(g) && repair_prepare_loss(g))
         result = replica_write(
             g, &(struct leader_write){step_run, s, .block = true, .admitted = true}, NULL);
     if (result == SHARD_FAILED)
-        s->refusal = "a catalog of the group is among them; restore a backup";
-    if (s->refusal)
+        s->refusal = "a catalog of the group is among them; run `synod repair --from TARGET`, or "
+                     "without a backup `synod recover --salvage`";
+    if (s->discard.oversized.size)
+        reply_failf(out, FAILURE_UNSAFE_CHANGE,
+                    "group %u cannot give up its unreadable keys: the elements of '%.*s' are "
+                    "readable, but too many to store again in one step; copy them to another key "
+                    "(ZRANGE or ZSCAN, HSCAN, XRANGE), delete this one, and repeat the command",
+                    g->id, (int)u64_min(s->discard.oversized.size, 100),
+                    (const char *)s->discard.oversized.data);
+    else if (s->refusal)
         reply_failf(out, FAILURE_UNSAFE_CHANGE, "group %u cannot give up its unreadable keys: %s",
                     g->id, s->refusal);
     else if (s->is_computed && (result == SHARD_DONE || !s->applies))
@@ -145,8 +154,7 @@ static void step_take(struct step *s, struct reply *out)
             "group %u is still comparing its replicas, or slot %u is being written; if this "
             "persists, pause the writes",
             g->id, s->first);
-    range_set_deinit(&lacking);
-    buf_deinit(&s->discard.named);
+    buf_deinit(&s->discard.named), buf_deinit(&s->discard.oversized);
 }
 
 /* Returns the group's first slot in [start, end) that has lost keys, or `end`. */

@@ -125,7 +125,7 @@ bool key_sample_run(struct key_sample *k, const struct layers_pin *pin)
         buf_clear(&from);
         buf_append_bytes(&from, buf_bytes(&k->cursor));
         k->skipped = 0;
-        result = layers_pin_range(pin, buf_bytes(&from), buf_bytes(&end), visit, k);
+        result = layers_pin_range_readable(pin, buf_bytes(&from), buf_bytes(&end), visit, k);
         k->rows += SKIPS_MAX;
     }
     if (result == ENGINE_ABSENT) buf_clear(&k->cursor);

@@ -264,11 +264,93 @@ static bool merge_next(void *ctx, struct bytes *key, struct bytes *value, bool *
     return true;
 }
 
-bool diff_apply(struct shard *shard, const struct diff_summary *s, struct bytes answer)
+static bool apply(struct shard *shard, const struct diff_summary *s, struct bytes answer,
+                  bool is_complete)
 {
     struct engine_range range = {buf_bytes(&s->lo)};
     struct merging m = {shard, reader_of(answer), .keys = reader_of(buf_bytes(&s->keys))};
     bool is_valid = diff_answer_end(s, answer, &range.hi);
     ASSERT(is_valid);
+    if (!is_complete) range.hi = range.lo;
     return layers_fill(shard->layers, range, &(struct engine_source){merge_next, &m});
+}
+
+bool diff_apply(struct shard *shard, const struct diff_summary *s, struct bytes answer)
+{
+    return apply(shard, s, answer, true);
+}
+
+bool diff_apply_partial(struct shard *shard, const struct diff_summary *s, struct bytes answer)
+{
+    return apply(shard, s, answer, false);
+}
+
+/* ---- patches ---- */
+
+struct patching {
+    const struct layers_pin *pin;
+    struct diff_summary *summary;
+    size_t bytes, bytes_max;
+    struct reader parts, old; /* The backup's answer, and the rows of its current part. */
+    struct buf rows, last, end;
+};
+
+/* `old` is the backup's value, or NULL if it lacks the key. Readable rows are written too, because
+ * a bad block may work now and then. Returns false once the patch is full. */
+static bool patch_key(struct patching *w, struct bytes key, const struct bytes *old)
+{
+    SCOPED_BUF own = {0};
+    if (w->bytes > w->bytes_max) return buf_set(&w->end, separator(&w->last, key)), false;
+    enum engine_result result = layers_pin_fetch(w->pin, key, &own);
+    struct bytes value = result == ENGINE_E_IO && old ? *old : buf_bytes(&own);
+    if (result == ENGINE_FOUND || (result == ENGINE_E_IO && old))
+        buf_blob(&w->rows, key), buf_blob(&w->rows, value);
+    else
+        buf_blob(&w->summary->keys, key);
+    w->bytes += row_cost(key, value);
+    buf_set(&w->last, key);
+    return true;
+}
+
+/* Returns the backup's next key without consuming it, or an empty one at the end. */
+static struct bytes peek_old(struct patching *w)
+{
+    while (!reader_remaining(&w->old) && reader_remaining(&w->parts)) {
+        (void)reader_blob(&w->parts), (void)reader_u8(&w->parts);
+        w->old = reader_of(reader_blob(&w->parts));
+    }
+    return peek(w->old);
+}
+
+static bool patch_old_row(struct patching *w)
+{
+    struct bytes key = reader_blob(&w->old), value = reader_blob(&w->old);
+    return patch_key(w, key, &value);
+}
+
+static bool patch_up_to(void *ctx, struct bytes key, struct bytes)
+{
+    struct patching *w = ctx;
+    struct bytes old;
+    while ((old = peek_old(w)).size && bytes_compare(old, key) < 0)
+        if (!patch_old_row(w)) return false;
+    return bytes_equal(old, key) ? patch_old_row(w) : patch_key(w, key, NULL);
+}
+
+bool diff_make_patch(const struct layers_pin *pin, size_t bytes_max, struct diff_summary *s,
+                     struct buf *answer)
+{
+    SCOPED_BUF backup = *answer;
+    struct patching w = {pin, s, .bytes_max = bytes_max, .parts = reader_of(buf_bytes(&backup))};
+    struct engine_range range = {buf_bytes(&s->lo)};
+    bool is_valid = diff_answer_end(s, buf_bytes(&backup), &range.hi);
+    ASSERT(is_valid && !s->keys.size);
+    enum engine_result result = layers_pin_salvaged_keys(pin, range, patch_up_to, &w);
+    while (result == ENGINE_ABSENT && peek_old(&w).size && patch_old_row(&w)) continue;
+    *answer = (struct buf){0};
+    buf_blob(answer, w.end.size ? buf_bytes(&w.end) : range.hi);
+    buf_u8(answer, true);
+    buf_blob(answer, buf_bytes(&w.rows));
+    buf_deinit(&w.rows), buf_deinit(&w.last), buf_deinit(&w.end);
+    return result != ENGINE_E_IO;
 }

@@ -22,6 +22,11 @@
 /* Each row counts as this many further bytes, which bounds the time that diff_apply takes. */
 #define DIFF_ROW_BYTES 256
 
+/* Requests the rows that point reads return, even in ranges that the source cannot scan. Such an
+ * answer may lack any row. A source of cluster version 27 ignores this, and refuses those ranges.
+ */
+#define DIFF_SKIP_DAMAGE 1
+
 struct diff_request {
     struct engine_range range;
     uint64_t seed;     /* Of the digests. */
@@ -42,7 +47,9 @@ struct diff_message {
     /* The log position of an answer, or the lowest that a request accepts. For a backup, it is a
      * commit timestamp instead. */
     uint64_t position;
-    uint32_t wait_ms; /* The time before the source accepts the next request. */
+    /* In an answer, the time before the source accepts the next request. In a request, it is
+     * DIFF_SKIP_DAMAGE or 0. */
+    uint32_t wait_ms;
     struct bytes answer;
 };
 void diff_message_encode(const struct diff_message *m, struct buf *out);
@@ -75,5 +82,15 @@ bool diff_answer_end(const struct diff_summary *s, struct bytes answer, struct b
 /* Passes a valid answer to layers_fill, and returns that function's result. Its conditions apply,
  * and no clear, split or merge may have been applied since the summary. */
 bool diff_apply(struct shard *shard, const struct diff_summary *s, struct bytes answer);
+/* The same for an answer that may lack rows, which therefore closes no hole. */
+bool diff_apply_partial(struct shard *shard, const struct diff_summary *s, struct bytes answer);
+
+/* Turns a backup's answer with all rows of a damaged range into a *patch*: a summary and an answer
+ * that write the range's present state again, so that it no longer depends on the damaged files. A
+ * key gets the backup's state only if its point read in `pin` fails. The backup must therefore be
+ * at least as new as those files. The patch ends early after about `bytes_max`. Returns false if
+ * other files are unreadable too. */
+bool diff_make_patch(const struct layers_pin *pin, size_t bytes_max, struct diff_summary *s,
+                     struct buf *answer);
 
 #endif

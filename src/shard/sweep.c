@@ -93,6 +93,15 @@ void sweep_reset(struct shard *s)
     s->sweep = kept;
 }
 
+void sweep_restart(struct shard *s)
+{
+    struct sweep *w = &s->sweep;
+    memset(w->hint_ms, 0, slot_count(s) * sizeof *w->hint_ms);
+    buf_clear(&w->from);
+    w->first_ms = w->slot = 0;
+    w->is_surveyed = w->within_row = false;
+}
+
 void sweep_note_put(struct shard *s, struct bytes key)
 {
     if (!is_index_row(key)) return;
@@ -167,12 +176,14 @@ struct chunk {
     bool repeat; /* Call `fn` again for a partly processed row, instead of stopping there. */
     struct bytes from;
     uint64_t hint_ms;
-    bool has_tokens; /* As in struct sweep. The chunk sets it if it finds one. */
+    bool has_tokens;        /* As in struct sweep. The chunk sets it if it finds one. */
+    bool is_single;         /* It has at most one row. */
+    struct layers *damaged; /* Not NULL if the slot's index may have unreadable rows. */
 
     struct buf to;    /* The start of the next chunk; empty if the slot is finished. */
     uint64_t next_ms; /* Expiry time of the earliest row that was seen and remains. */
     uint64_t cost_ns;
-    bool within_row;
+    bool within_row, has_failed;
 
     const struct view *view;
     struct buf rows; /* The keys of the due rows, as blobs. */
@@ -205,7 +216,8 @@ static bool chunk_add_row(void *ctx, struct bytes row, struct bytes value)
         if (kind < KEYS_TOKEN_EXPIRY) index_key(&c->to, be16_get(row.data), kind + 1, c->hint_ms);
         return false;
     }
-    if (c->row_count == CHUNK_ROWS || c->rows.size > c->view->effects_max / 8) {
+    if (c->row_count == (c->is_single ? 1 : CHUNK_ROWS) ||
+        c->rows.size > c->view->effects_max / 8) {
         key_set(&c->to, row);
         return false;
     }
@@ -245,11 +257,15 @@ static void chunk_run(void *ctx, struct view *v)
     uint16_t slot = be16_get(c->from.data);
     bool ends_early = c->has_tokens && c->hint_ms && c->from.data[2] < KEYS_TOKEN_EXPIRY;
     keys_kind(&end, slot, ends_early ? KEYS_TOKEN_EXPIRY : KEYS_TOKEN_EXPIRY + 1);
-    (void)view_range(v, c->from, buf_bytes(&end), false, chunk_add_row, c);
+    struct engine_range range = {c->from, buf_bytes(&end)};
+    if (c->damaged)
+        c->has_failed = layers_range_readable(c->damaged, range, chunk_add_row, c) == ENGINE_E_IO;
+    else
+        (void)view_range(v, range.lo, range.hi, false, chunk_add_row, c);
+    if (c->has_failed) view_refuse(v, VIEW_RETRY_LATER);
     if (ends_early && !c->to.size) index_key(&c->to, slot, KEYS_TOKEN_EXPIRY, c->hint_ms);
     chunk_delete_rows(c, v);
     c->cost_ns += v->work;
-    buf_deinit(&c->rows);
 }
 
 /* ---- steps ---- */
@@ -279,6 +295,31 @@ static void chunk_commit(struct shard *s, const struct chunk *c, const struct vi
     visit_end(w);
 }
 
+static bool has_damaged_index(const struct shard *s)
+{
+    const struct range_set *damage = layers_damage(s->layers);
+    if (!damage->count) return false;
+    SCOPED_BUF end = {0};
+    keys_kind(&end, s->sweep.slot, KEYS_TOKEN_EXPIRY + 1);
+    return range_set_overlaps(damage,
+                              (struct engine_range){buf_bytes(&s->sweep.from), buf_bytes(&end)});
+}
+
+/* Narrows a failed chunk down to the row that needs unreadable data, and passes over that row.
+ * Returns false if the layers' damage does not explain the failure. */
+static bool avoid_damage(struct shard *s, const struct chunk *c)
+{
+    struct sweep *w = &s->sweep;
+    if (!layers_damage(s->layers)->count || !c->row_count) return false;
+    w->within_row = false;
+    w->singles = c->row_count > 1 ? c->row_count : w->singles;
+    if (c->row_count > 1) return true;
+    struct reader rows = reader_of(buf_bytes(&c->rows));
+    key_set(&w->from, reader_blob(&rows));
+    buf_u8(&w->from, 0);
+    return true;
+}
+
 static enum sweep_result step_chunk(struct shard *s, struct view *v, struct sweep_step *step,
                                     uint64_t *spent_ns)
 {
@@ -288,24 +329,29 @@ static enum sweep_result step_chunk(struct shard *s, struct view *v, struct swee
                       .budget_ns = step->budget_ns - *spent_ns,
                       .from = buf_bytes(&w->from),
                       .hint_ms = *hint_of(s, w->slot),
-                      .has_tokens = w->has_tokens};
+                      .has_tokens = w->has_tokens,
+                      .is_single = w->singles,
+                      .damaged = has_damaged_index(s) ? s->layers : NULL};
     struct shard_task task = {.run = chunk_run, .ctx = &c, .block = step->block};
     uint64_t pending_position;
     enum shard_result result =
         shard_evaluate(s, v, &task, step->now_ms, step->random, &pending_position);
     *spent_ns += c.cost_ns;
+    if (c.has_failed) result = SHARD_FAILED;
+    if (w->singles && result != SHARD_MISS) w->singles--;
+    bool is_avoided = result == SHARD_FAILED && !c.has_failed && avoid_damage(s, &c);
     if (result == SHARD_DONE)
         chunk_commit(s, &c, v);
-    else if (result != SHARD_MISS)
+    else if (result != SHARD_MISS && !is_avoided)
         visit_end(w); /* Skip the slot so that it does not delay the others. Its hint stays due. */
     if (result == SHARD_DONE && view_wrote(v) && step->deleted) step->deleted(step->ctx);
-    buf_deinit(&c.to);
+    buf_deinit(&c.to), buf_deinit(&c.rows);
     if (result == SHARD_MISS) {
         /* A prefetch reads the applied state, in which the same hash fields would be next. */
         return w->within_row && w->pending.position > s->applied ? SWEEP_WAIT : SWEEP_MISS;
     }
     step->advanced = true;
-    return result == SHARD_FAILED ? SWEEP_FAILED : SWEEP_MORE;
+    return result == SHARD_FAILED && !is_avoided ? SWEEP_FAILED : SWEEP_MORE;
 }
 
 /* Positions the sweep in a slot that may have due rows. Returns false at the end of the pass. */
@@ -459,7 +505,7 @@ static bool prefetch_chunk(struct sweep_prefetch *p, uint64_t hint_ms)
     p->view.effects_max = p->effects_max;
     chunk_run(&c, &p->view);
     while (p->value_count) buf_deinit(&p->values[--p->value_count]);
-    buf_deinit(&p->from);
+    buf_deinit(&p->from), buf_deinit(&c.rows);
     p->from = c.to;
     p->spent_ns += c.cost_ns;
     return !p->view.missed && !c.within_row && p->spent_ns < p->budget_ns;

@@ -10,6 +10,10 @@
  * slot is due before the slot's hint. A visit therefore starts at the hint, and does not have to
  * skip the tombstones of earlier visits.
  *
+ * While the layers have damage (store/layers.h), the sweep passes over the rows that it cannot read
+ * or delete. INV-SWEEP-1 does not hold for them, so the hints are discarded when the damage
+ * changes.
+ *
  * A replica starts without hints. Before its first prefetch, a *survey* derives them from the times
  * that the engine's files record, because a seek in every slot would read gigabytes.
  *
@@ -38,6 +42,7 @@ struct sweep {
     struct buf from;  /* The next index row to read in `slot`; empty if the visit has not begun. */
     uint64_t next_ms; /* The new hint for `slot`, stored when the visit ends. */
     bool within_row;  /* The row at `from` is partly processed. */
+    uint32_t singles; /* After a failure, this many rows get an evaluation each. */
 
     /* An idempotency token was written, or a pass has found one. The first pass finds the tokens
      * that the replica began with. This outlasts the term. */
@@ -112,6 +117,9 @@ struct sweep_survey *sweep_survey_new(const struct shard *s);
 void sweep_survey_run(struct sweep_survey *survey, struct engine *e);
 /* Raises the hints, if the engine knew the times and the shard's slots have not changed. */
 void sweep_survey_apply(struct shard *s, const struct sweep_survey *survey);
+
+/* Discards the hints, and starts the pass again. Call it when the layers' damage has changed. */
+void sweep_restart(struct shard *s);
 
 /* ---- for shard.c ---- */
 

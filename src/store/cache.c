@@ -423,6 +423,17 @@ static void stamp_begin(struct value_cache *c)
     c->sweep_left = c->buckets;
 }
 
+void cache_list_keys(const struct value_cache *c, const struct range_set *ranges, struct buf *out)
+{
+    for (size_t i = 0; c->count && ranges->count && i < c->buckets; i++) {
+        for (const struct entry *e = *bucket_of(c, (uint32_t)i); e; e = e->next) {
+            struct bytes key = bytes_of(e->bytes, e->key_size);
+            if (e->state == ENTRY_VALUE && is_valid(c, e) && range_set_covers(ranges, key))
+                buf_blob(out, key);
+        }
+    }
+}
+
 void cache_invalidate_range(struct value_cache *c, struct bytes lo, struct bytes hi)
 {
     if (c->count == 0) return;

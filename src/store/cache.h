@@ -40,6 +40,8 @@ enum cache_result cache_get(struct value_cache *c, struct bytes key, struct byte
  * iteration. */
 struct bytes cache_fill(struct value_cache *c, struct bytes key, struct bytes value, bool absent);
 void cache_invalidate(struct value_cache *c, struct bytes key);
+/* Appends as blobs the keys in `ranges` that have a value. Visits the whole cache. */
+void cache_list_keys(const struct value_cache *c, const struct range_set *ranges, struct buf *out);
 /* Invalidates all keys of the slots that overlap [lo, hi), in a time that does not depend on their
  * number. A key's slot is its first two bytes. */
 void cache_invalidate_range(struct value_cache *c, struct bytes lo, struct bytes hi);

@@ -62,11 +62,19 @@ struct cursor {
     struct engine_iter *iter;
     struct bytes hi, key, value;
     enum engine_result result;
+    bool is_in_damage; /* The cursor then has no values, and may yield keys that do not exist. */
 };
 
 static void cursor_next(struct cursor *c)
 {
     c->result = engine_iter_next(c->engine, c->iter, &c->key, &c->value);
+}
+
+static void cursor_open_in_damage(struct cursor *c, struct engine *e, struct engine_range range)
+{
+    *c = (struct cursor){e, .iter = e->ops->salvaged_keys_new(e, range), .hi = range.hi,
+                         .is_in_damage = true};
+    cursor_next(c);
 }
 
 static void cursor_open(struct cursor *c, struct engine *e, struct engine_range range)
@@ -117,6 +125,20 @@ static void add_owned(const struct clear_plan *p, struct buf *prefixes, struct b
     if (p->scheme->owns(key, value, prefix)) buf_append(prefixes, prefix, sizeof prefix);
 }
 
+static bool is_owned(const struct clear_plan *p, struct bytes key)
+{
+    return key.size >= CLEAR_PREFIX_BYTES && key.data[CLEAR_SLOT_BYTES] == p->scheme->owned_kind;
+}
+
+/* Makes the prefix of an owned row garbage, unless the plan keeps an owner of it. */
+static void add_garbage(struct clear_plan *p, struct bytes key)
+{
+    struct buf *all = &p->garbage;
+    if (!all->size ||
+        memcmp(all->data + all->size - CLEAR_PREFIX_BYTES, key.data, CLEAR_PREFIX_BYTES) != 0)
+        buf_append(all, key.data, CLEAR_PREFIX_BYTES);
+}
+
 void clear_plan_drop(struct clear_plan *p, struct bytes key, struct bytes value)
 {
     add_owned(p, &p->garbage, key, value);
@@ -125,6 +147,7 @@ void clear_plan_drop(struct clear_plan *p, struct bytes key, struct bytes value)
 void clear_plan_keep(struct clear_plan *p, struct bytes key, struct bytes value)
 {
     add_owned(p, &p->kept, key, value);
+    if (p->swept && is_owned(p, key) && range_set_covers(p->swept, key)) add_garbage(p, key);
 }
 
 static void add_run(struct clear_plan *p, struct bytes key, uint64_t classes)
@@ -324,10 +347,9 @@ static bool scan_crowded(struct search *s, const uint8_t *end)
     return clear_plan_scan(s->plan, s->cursor.engine, range, s->classes);
 }
 
-bool clear_plan_replace(struct clear_plan *p, struct engine *e, struct engine_range range,
-                        uint64_t classes)
+static bool replace_slots(struct clear_plan *p, struct engine *e, struct engine_range range,
+                          uint64_t classes)
 {
-    if (!classes) return clear_plan_scan(p, e, range, classes);
     struct search s = {p, classes};
     uint8_t hi[CLEAR_SLOT_BYTES] = {0};
     ASSERT(range.lo.size <= sizeof s.first && range.hi.size <= sizeof hi);
@@ -349,6 +371,104 @@ bool clear_plan_replace(struct clear_plan *p, struct engine *e, struct engine_ra
     add_replaced(p, s.first, hi);
     buf_deinit(&s.owned);
     return cursor_close(&s.cursor) && read;
+}
+
+/* ---- damaged slots ---- */
+
+/* Visits one row, and moves the cursor on. */
+static void survey_row(struct clear_plan *p, struct cursor *c, uint64_t classes, bool sweeps)
+{
+    SCOPED_BUF value = {0};
+    if (is_owned(p, c->key)) {
+        if (sweeps) add_garbage(p, c->key);
+        return cursor_skip(c, c->key.data, CLEAR_PREFIX_BYTES);
+    }
+    if (!c->is_in_damage || engine_get(c->engine, c->key, true, &value) == ENGINE_FOUND) {
+        if (c->is_in_damage) c->value = buf_bytes(&value);
+        if (clear_covers(p->scheme, classes, c->key)) {
+            add_run(p, c->key, classes);
+            clear_plan_drop(p, c->key, c->value);
+        } else if (sweeps) {
+            add_owned(p, &p->kept, c->key, c->value);
+        }
+    }
+    cursor_next(c);
+}
+
+/* Drops the readable rows of the classes. With `sweeps`, also drops the prefixes that have no
+ * readable owner. */
+static bool survey_rows(struct clear_plan *p, struct engine *e, struct engine_range range,
+                        uint64_t classes, bool sweeps)
+{
+    bool read = true;
+    for (struct engine_range part; read && range_set_next_part(p->damage, &range, &part);) {
+        struct cursor c;
+        if (p->damage && range_set_covers(p->damage, part.lo))
+            cursor_open_in_damage(&c, e, part);
+        else
+            cursor_open(&c, e, part);
+        while (c.result == ENGINE_FOUND) survey_row(p, &c, classes, sweeps);
+        read = cursor_close(&c);
+    }
+    return read;
+}
+
+static bool clear_damaged_slot(struct clear_plan *p, struct engine *e, uint16_t number,
+                               uint64_t classes)
+{
+    uint8_t lo[CLEAR_RUN_BYTES], hi[CLEAR_RUN_BYTES];
+    bool may_hide_owner = false;
+    be16_put(lo, number);
+    for (unsigned kind = 0; kind <= UINT8_MAX; kind++) {
+        lo[CLEAR_SLOT_BYTES] = (uint8_t)kind;
+        prefix_end(lo, sizeof lo, hi);
+        struct engine_range run = {bytes_of(lo, sizeof lo), bytes_of(hi, sizeof hi)};
+        uint64_t has = p->scheme->class_of(run.lo);
+        if (kind == p->scheme->owned_kind || !range_set_overlaps(p->damage, run)) continue;
+        if (has && !(has & ~classes)) {
+            range_set_add(&p->wiped, run);
+            continue;
+        }
+        may_hide_owner = true;
+        if (has & classes) add_run(p, run.lo, classes);
+    }
+    struct engine_range slot = {bytes_of(lo, CLEAR_SLOT_BYTES), bytes_of(hi, CLEAR_SLOT_BYTES)};
+    return survey_rows(p, e, slot, classes, !may_hide_owner);
+}
+
+static bool clear_damaged_slots(struct clear_plan *p, struct engine *e, struct engine_range range,
+                                uint64_t classes)
+{
+    struct engine_slots used = {0};
+    bool is_known = e->ops->class_slots(e, range, p->scheme->class_of, classes, &used), read = true;
+    for (uint16_t slot = be16_get(range.lo.data); read && slot < be16_get(range.hi.data); slot++)
+        if (!is_known || used.bits[slot / 8] >> slot % 8 & 1)
+            read = clear_damaged_slot(p, e, slot, classes);
+    return read;
+}
+
+bool clear_plan_replace(struct clear_plan *p, struct engine *e, struct engine_range range,
+                        uint64_t classes)
+{
+    struct range_set damaged = {0};
+    bool read = true;
+    if (p->damage) range_set_add_all(&damaged, p->damage);
+    range_set_round_to_slots(&damaged);
+    for (struct engine_range part; classes && read && range_set_next_part(&damaged, &range, &part);)
+        read = range_set_covers(&damaged, part.lo) ? clear_damaged_slots(p, e, part, classes)
+                                                   : replace_slots(p, e, part, classes);
+    range_set_deinit(&damaged);
+    return read;
+}
+
+bool clear_plan_sweep(struct clear_plan *p, struct engine *e, struct engine_range range,
+                      uint64_t classes)
+{
+    bool read = true;
+    for (struct engine_range part; read && range_set_next_part(p->swept, &range, &part);)
+        if (p->swept && range_set_covers(p->swept, part.lo))
+            read = survey_rows(p, e, part, classes, true);
+    return read;
 }
 
 /* ---- the finished plan ---- */
@@ -376,6 +496,7 @@ bool clear_plan_is_garbage(const struct clear_plan *p, struct bytes key)
 
 void clear_plan_deinit(struct clear_plan *p)
 {
+    range_set_deinit(&p->wiped);
     buf_deinit(&p->garbage);
     buf_deinit(&p->kept);
     buf_deinit(&p->runs);
@@ -402,6 +523,8 @@ struct ingestion {
     struct row written, copied;    /* From the source, and from the survivors. */
     struct cursor cursor;          /* Reads the survivors. */
     size_t survivors_at;           /* The offset in plan->survivors of the rows being read. */
+    size_t cursor_at;              /* The first range of `replaced` that the cursor has not had. */
+    struct range_set expendable;
     /* Positions in `wiped` and `replaced`, for each of the ascending sequences of keys. */
     size_t written_at, copied_at, spared_at[2];
 };
@@ -410,9 +533,7 @@ static bool has_lost_owner(struct ingestion *g, struct bytes key)
 {
     const struct clear_plan *p = g->plan;
     if (!ranges_cover(&g->replaced, &g->written_at, key)) return clear_plan_is_garbage(p, key);
-    if (key.size < CLEAR_PREFIX_BYTES || key.data[CLEAR_SLOT_BYTES] != p->scheme->owned_kind ||
-        has_prefix_of(&p->kept, key))
-        return false;
+    if (!is_owned(p, key) || has_prefix_of(&p->kept, key)) return false;
     return !p->survivors.size ||
            !bsearch(key.data, p->survivors.data, p->survivors.size / sizeof(struct survivors),
                     sizeof(struct survivors), prefix_compare);
@@ -425,6 +546,16 @@ static void read_written(struct ingestion *g)
     while (r->exists && has_lost_owner(g, r->key));
 }
 
+/* The cursor must not leave the replaced slots, because the slots between them may have damage. */
+static void enter_replaced(struct ingestion *g, struct bytes key)
+{
+    struct cursor *c = &g->cursor;
+    if ((c->iter && bytes_compare(key, c->hi) < 0) || c->result == ENGINE_E_IO) return;
+    while (bytes_compare(key, g->replaced.list[g->cursor_at].hi) >= 0) g->cursor_at++;
+    (void)cursor_close(c);
+    cursor_open(c, c->engine, g->replaced.list[g->cursor_at++]);
+}
+
 /* Moves the cursor to the first survivor from its position on, if there is one. */
 static bool find_survivor(struct ingestion *g)
 {
@@ -433,6 +564,7 @@ static bool find_survivor(struct ingestion *g)
     for (; g->survivors_at < p->survivors.size; g->survivors_at += sizeof(struct survivors)) {
         const struct survivors *s = (const void *)(p->survivors.data + g->survivors_at);
         struct bytes prefix = bytes_of(s->prefix, s->size);
+        enter_replaced(g, prefix);
         if (c->result == ENGINE_FOUND && bytes_compare(c->key, prefix) < 0) cursor_seek(c, prefix);
         for (; cursor_is_in(c, s->prefix, s->size); cursor_next(c))
             if (!clear_covers(p->scheme, s->classes, c->key) &&
@@ -514,32 +646,67 @@ static uint8_t *add_garbage_ranges(struct ingestion *g)
     return ends;
 }
 
+/* Adds the ranges with damage as ordinary wipes, which the engine can drop. Unreadable garbage is
+ * expendable, and so are the unreadable rows of a run that is cleared only in part. */
+static void add_damaged_ranges(struct ingestion *g, struct range_set *wiped)
+{
+    const struct clear_plan *p = g->plan;
+    uint8_t lo[CLEAR_PREFIX_BYTES], hi[CLEAR_PREFIX_BYTES];
+    if (!p->damage || !p->damage->count) return;
+    if (g->source->expendable) range_set_add_all(&g->expendable, g->source->expendable);
+    for (size_t at = 0; at < p->runs.size; at += sizeof(struct run)) {
+        const struct run *run = (const void *)(p->runs.data + at);
+        struct engine_range rows = {bytes_of(run->lo, sizeof run->lo),
+                                    bytes_of(run->hi, sizeof run->hi)};
+        if (range_set_overlaps(p->damage, rows) && !range_set_overlaps(&p->wiped, rows))
+            range_set_add(&g->expendable, rows);
+    }
+    range_set_add_all(wiped, &p->wiped);
+    for (size_t at = 0; at < p->garbage.size; at += sizeof lo) {
+        memcpy(lo, p->garbage.data + at, sizeof lo);
+        prefix_end(lo, sizeof lo, hi);
+        struct engine_range rows = {bytes_of(lo, sizeof lo), bytes_of(hi, sizeof hi)};
+        if (range_set_overlaps(p->damage, rows)) range_set_add(wiped, rows);
+        prefix_end(lo, CLEAR_RUN_BYTES, hi);
+        rows.lo.size = rows.hi.size = CLEAR_RUN_BYTES;
+        if (range_set_overlaps(p->damage, rows)) range_set_add(&g->expendable, rows);
+    }
+    for (uint32_t i = 0; i < wiped->count; i++)
+        buf_append(&g->ranges, (struct engine_range[]){range_set_at(wiped, i)},
+                   sizeof(struct engine_range));
+    g->merged.expendable = &g->expendable;
+}
+
 int clear_plan_ingest(struct clear_plan *p, struct engine *e, const struct engine_source *source)
 {
-    struct ingestion g = {
-        p, source, {.next = ingestion_next, .ctx = &g, .spares = ingestion_spares}};
+    struct ingestion g = {p,
+                          source,
+                          {.next = ingestion_next, .ctx = &g, .spares = ingestion_spares},
+                          .cursor.engine = e};
     const struct run *run = (const void *)p->runs.data;
     const struct slots *slots = (const void *)p->replaced.data;
     size_t replaced = p->replaced.size / sizeof *slots;
+    struct range_set damaged = {0};
     buf_reserve(&g.ranges, sizeof *source->wipe);
     buf_append(&g.ranges, source->wipe, source->wipe_count * sizeof *source->wipe);
+    add_damaged_ranges(&g, &damaged);
+    size_t wiped = g.ranges.size / sizeof *source->wipe;
     sort(&g.ranges, sizeof *source->wipe, range_compare);
     for (size_t i = 0; i < replaced; i++) add_range(&g, slots[i].lo, slots[i].hi, CLEAR_SLOT_BYTES);
     for (size_t i = 0; i < p->runs.size / sizeof *run; i++)
-        add_range(&g, run[i].lo, run[i].hi, CLEAR_RUN_BYTES);
+        if (!range_set_covers(&p->wiped, bytes_of(run[i].lo, CLEAR_RUN_BYTES)))
+            add_range(&g, run[i].lo, run[i].hi, CLEAR_RUN_BYTES);
     uint8_t *ends = add_garbage_ranges(&g);
     struct engine_range *all = (void *)g.ranges.data;
-    g.wiped = (struct ranges){all, source->wipe_count};
-    g.replaced = (struct ranges){all + source->wipe_count, replaced};
+    g.wiped = (struct ranges){all, wiped};
+    g.replaced = (struct ranges){all + wiped, replaced};
     g.merged.wipe = all;
     g.merged.wipe_count = g.ranges.size / sizeof *all;
-    g.merged.spared_count = g.merged.wipe_count - source->wipe_count - replaced;
-    if (p->survivors.size)
-        cursor_open(&g.cursor, e,
-                    (struct engine_range){g.replaced.list[0].lo, g.replaced.list[replaced - 1].hi});
+    g.merged.spared_count = g.merged.wipe_count - wiped - replaced;
     int error = engine_ingest(e, &g.merged);
     (void)cursor_close(&g.cursor);
     mem_free(ends);
     buf_deinit(&g.ranges);
+    range_set_deinit(&damaged), range_set_deinit(&g.expendable);
     return error;
 }

@@ -14,11 +14,16 @@
  * few seeks per slot. That relies on INV-CLEAR-2: each owned row has an owner in its own slot. The
  * plan reads the hidden rows only in slots with many survivors, such as those of another class.
  *
+ * A slot with *damage*, which are ranges that cannot be scanned, is never replaced. The plan wipes
+ * the cleared runs in it, so that their unreadable rows cannot return. An unreadable owner may
+ * survive, so the prefixes without a readable owner stay. That suspends INV-CLEAR-2 for the slot,
+ * until it is repaired and a plan has *swept* it.
+ *
  * One thread uses a plan at a time. */
 #ifndef SYNOD_STORE_CLEAR_H
 #define SYNOD_STORE_CLEAR_H
 
-#include "store/engine.h"
+#include "store/range_set.h"
 
 #define CLEAR_SLOT_BYTES   2
 #define CLEAR_RUN_BYTES    3  /* The rows whose keys agree in this many bytes are a *run*. */
@@ -44,10 +49,14 @@ static inline bool clear_covers(const struct clear_scheme *scheme, uint64_t clas
  * false, without moving it, if the run extends to the iterator's upper bound `hi`. */
 bool clear_skip_run(struct engine *e, struct engine_iter *it, struct bytes key, struct bytes hi);
 
-/* Set `scheme` and zero the other fields. A plan needs CLEAR_PREFIX_BYTES of memory for each owner,
- * and a few bytes for each run. */
+/* Set the first three fields, and zero the others. A plan needs CLEAR_PREFIX_BYTES of memory for
+ * each owner, and a few bytes for each run. */
 struct clear_plan {
     const struct clear_scheme *scheme;
+    const struct range_set *damage; /* Borrowed; NULL or empty if there is none. */
+    /* Borrowed, and may be NULL: the slots to sweep. Point reads must find all their owners. */
+    const struct range_set *swept;
+    struct range_set wiped;   /* The cleared runs that have damage. */
     struct buf garbage, kept; /* Arrays of prefixes. */
     struct buf runs;          /* The runs that have hidden rows, each with its classes. */
     struct buf replaced;      /* The ranges of slots that are replaced. */
@@ -67,6 +76,10 @@ bool clear_plan_scan(struct clear_plan *p, struct engine *e, struct engine_range
  * restore omits owners, which breaks INV-CLEAR-2, and therefore must not use this function. */
 bool clear_plan_replace(struct clear_plan *p, struct engine *e, struct engine_range range,
                         uint64_t classes);
+/* Drops the prefixes without an owner in the slots of p->swept that lie in `range`, which has these
+ * classes cleared. Call it after all calls of clear_plan_replace. Returns false if a read fails. */
+bool clear_plan_sweep(struct clear_plan *p, struct engine *e, struct engine_range range,
+                      uint64_t classes);
 /* Call it once, after the last row. Leaves the prefixes without an owner in p->garbage, sorted. */
 void clear_plan_finish(struct clear_plan *p);
 bool clear_plan_is_garbage(const struct clear_plan *p, struct bytes key);

@@ -48,6 +48,9 @@ struct engine_source {
      * none but the last `spared_count` ranges, which are therefore always read. */
     bool (*spares)(void *ctx, struct bytes key);
     size_t spared_count;
+    /* If not NULL, damage that a salvage has located fails no wipe that is not spared, and none
+     * that lies within this set. The unreadable rows in this set may stay. */
+    const struct range_set *expendable;
     /* next() may read from the engine. If that fails, it sets this field to a negative errno and
      * returns false. The ingestion then changes nothing and returns the errno. */
     int error;
@@ -186,9 +189,12 @@ struct engine_ops {
      * call after a result below 1 starts again. Blocks.
      */
     int (*salvage)(struct engine *e, struct range_set *unreadable);
+    /* Returns a number above 0 that changes whenever a read fails in a file that is not known to be
+     * damaged, and whenever the set of damaged files changes. Does not block. */
+    uint64_t (*damage_epoch)(struct engine *e);
     /* Creates an ascending, blocking iterator that leaves out the files of the last complete
-     * salvage. In their unreadable ranges, it may yield deleted keys and omit others. Ignore its
-     * values. */
+     * salvage. It yields every key that a point read finds. In the unreadable ranges, it may also
+     * yield deleted and unreadable keys. Ignore its values. */
     struct engine_iter *(*salvaged_keys_new)(struct engine *e, struct engine_range range);
     /* Schedules the removal of the files that the last complete salvage covered, together with a
      * batch that puts only replica metadata keys (prefix 0xffff) and wipes the unreadable keys.

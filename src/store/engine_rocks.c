@@ -584,6 +584,7 @@ static struct engine_rocks *rocks_new(const struct engine_rocks_options *options
         .scrub = rocks_scrub,
         .suspects_damage = rocks_suspects_damage,
         .salvage = rocks_salvage,
+        .damage_epoch = rocks_damage_epoch,
         .salvaged_keys_new = rocks_salvaged_keys_new,
         .repair = rocks_repair,
         .reclaim = rocks_reclaim,

@@ -74,7 +74,8 @@ struct engine_rocks {
         uint32_t file_count;
     } salvage;
     _Atomic uint64_t suspect; /* The number of an SST in which a read has failed, or 0. */
-    pthread_mutex_t lock;     /* Protects the fields below. */
+    _Atomic uint64_t damage_changes;
+    pthread_mutex_t lock; /* Protects the fields below. */
     uint64_t file_number, ingests, misses, errors, scrubbed;
     uint64_t key_bytes; /* The uncompressed size of all stored keys (rocks_store_measure). */
     uint64_t damaged[ROCKS_DAMAGED_MAX]; /* Numbers of the damaged SST files. */
@@ -283,6 +284,7 @@ void rocks_damage_recall(struct engine_rocks *r);
 uint64_t rocks_scrub(struct engine *e, uint64_t *cursor, uint64_t rate,
                      struct engine_damage *damage);
 bool rocks_suspects_damage(struct engine *e);
+uint64_t rocks_damage_epoch(struct engine *e);
 int rocks_salvage(struct engine *e, struct range_set *unreadable);
 struct engine_iter *rocks_salvaged_keys_new(struct engine *e, struct engine_range range);
 /* Writes the repair plan and blocks further ingestion. The plan contains all system keys, so none

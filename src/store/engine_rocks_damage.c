@@ -43,8 +43,9 @@ void rocks_note_suspect(struct engine_rocks *r, const char *text)
 {
     uint64_t file = rocks_file_of_error(text);
     pthread_mutex_lock(&r->lock);
-    if (file && damaged_find(r, file) == r->damaged_count && r->damaged_count < ROCKS_DAMAGED_MAX)
-        r->suspect = file;
+    bool is_new = damaged_find(r, file) == r->damaged_count;
+    r->damage_changes += is_new;
+    if (file && is_new && r->damaged_count < ROCKS_DAMAGED_MAX) r->suspect = file;
     pthread_mutex_unlock(&r->lock);
 }
 
@@ -198,6 +199,7 @@ void rocks_damage_set(struct engine_rocks *r, uint64_t number, bool is_damaged)
         r->damaged[i] = r->damaged[--r->damaged_count];
     else if (is_damaged && !was_damaged && i < ROCKS_DAMAGED_MAX)
         r->damaged[r->damaged_count++] = number;
+    r->damage_changes += is_damaged != was_damaged;
     pthread_mutex_unlock(&r->lock);
     if (was_damaged && !is_damaged) bypass_publish(r, NULL);
     if (is_damaged || was_damaged) damage_mark(r, number, is_damaged);
@@ -278,6 +280,11 @@ uint64_t rocks_scrub(struct engine *e, uint64_t *cursor, uint64_t rate,
 bool rocks_suspects_damage(struct engine *e)
 {
     return rocks_of(e)->suspect;
+}
+
+uint64_t rocks_damage_epoch(struct engine *e)
+{
+    return rocks_of(e)->damage_changes + 1;
 }
 
 struct salvage_step {

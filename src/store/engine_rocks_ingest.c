@@ -17,6 +17,8 @@
 #include "store/rocks_erase.h"
 #include "store/rocks_fs.h"
 #include "store/rocks_merge.h"
+#include "store/clear.h"
+#include "store/rocks_salvage.h"
 #include "base/assert.h"
 #include "base/mem.h"
 
@@ -42,7 +44,45 @@ static int range_compare(const void *a, const void *b)
                          ((const struct engine_range *)b)->lo);
 }
 
-/* Takes the ranges of `source` that start in the region. */
+/* How a wipe may treat the unreadable rows of a range, which can lie in any region. */
+enum wipe_need {
+    WIPE_ALL,        /* They must go too, so the range must be dropped. */
+    WIPE_EXPENDABLE, /* They may stay. */
+    WIPE_INTACT      /* There are none, although the range cannot be scanned. */
+};
+
+/* One bad block of a sparse file can span thousands of slots, and a clear wipes runs in each of
+ * them. Dropping them all would divide every later batch into thousands of files. */
+static bool lacks_class_rows(struct engine_rocks *r, const struct bypass *b,
+                             struct engine_range rows)
+{
+    if (!r->class_of || rows.lo.size != CLEAR_RUN_BYTES || rows.hi.size != CLEAR_RUN_BYTES ||
+        be16_get(rows.lo.data) != be16_get(rows.hi.data))
+        return false;
+    for (uint8_t run[] = {rows.lo.data[0], rows.lo.data[1], rows.lo.data[2]};
+         run[2] < rows.hi.data[2]; run[2]++)
+        if (!r->class_of(bytes_of(run, sizeof run))) return false;
+    return !rocks_files_have_class_rows(b->files, be16_get(rows.lo.data));
+}
+
+static enum wipe_need wipe_need_of(struct engine_rocks *r, const struct bypass *b,
+                                   const struct engine_source *source, struct engine_range range)
+{
+    const struct range_set *set = source->expendable;
+    SCOPED_BUF lo = {0}, hi = {0};
+    if (!b || !set) return WIPE_ALL;
+    pieces_append_row_key(&lo, range.lo);
+    pieces_append_row_key(&hi, range.hi);
+    struct engine_range rows = {buf_bytes(&lo), buf_bytes(&hi)};
+    if (source->spares && lacks_class_rows(r, b, rows)) return WIPE_INTACT;
+    bool is_inside =
+        range_set_covers(set, rows.lo) &&
+        bytes_compare(rows.hi, range_set_at(set, range_set_find(set, rows.lo)).hi) <= 0;
+    return is_inside ? WIPE_EXPENDABLE : WIPE_ALL;
+}
+
+/* Takes the ranges of `source` that start in the region. Ranges that only touch stay apart if they
+ * may have different needs. */
 static void wipe_init(struct wipe *w, struct engine_rocks *r, const struct engine_source *source,
                       enum region region, struct rocks_view *view)
 {
@@ -53,7 +93,8 @@ static void wipe_init(struct wipe *w, struct engine_rocks *r, const struct engin
     for (size_t i = 0; i < source->wipe_count; i++) { /* Merge overlapping ranges. */
         if (pieces_region(w->range[i].lo) != region) continue;
         struct engine_range *last = w->count ? &w->range[w->count - 1] : NULL;
-        if (!last || bytes_compare(w->range[i].lo, last->hi) > 0)
+        int order = last ? bytes_compare(w->range[i].lo, last->hi) : 1;
+        if (order > 0 || (order == 0 && source->expendable))
             w->range[w->count++] = w->range[i];
         else if (bytes_compare(w->range[i].hi, last->hi) > 0)
             last->hi = w->range[i].hi;
@@ -78,6 +119,8 @@ static void wipe_begin_range(struct wipe *w)
     rocksdb_readoptions_set_fill_cache(options, 0);
     w->iter =
         rocks_iter_make(w->engine, &(struct engine_snapshot){w->view}, w->range[w->at], options);
+    w->iter->ignores_damage =
+        wipe_need_of(w->engine, w->iter->bypass, w->source, w->range[w->at]) != WIPE_ALL;
 }
 
 /* Finds the next existing key, over all ranges in order. */
@@ -465,17 +508,23 @@ static bool is_readable(struct engine_rocks *r, struct rocks_view *view, struct 
     return result == ENGINE_ABSENT;
 }
 
-/* Deleting the keys of a range one by one fails if a part of it is unreadable. Other small ranges
- * must leave room in the map for these, because a damaged file keeps its garbage. */
+/* Deleting the keys of a range one by one fails if a part of it is unreadable. Clients can delete
+ * any number of collections, and a damaged file keeps its garbage, so only the ranges that the
+ * source has declared indispensable are dropped however large the map is. */
 static bool is_worth_dropping(struct engine_rocks *r, struct rocks_view *view,
-                              struct engine_range range)
+                              const struct engine_source *source, struct engine_range range)
 {
     const struct planes *p = &view->planes;
     size_t doublings = (p->garbage_count + p->span_count / 8) / DROP_DOUBLING_ENTRIES;
     if (doublings < 32 && rocks_stored_bytes(r, p, range) + 1 >= (uint64_t)r->drop_bytes_min
                                                                      << doublings)
         return true;
-    return doublings < DROP_DAMAGE_DOUBLINGS && rocks_has_damage(r) && !is_readable(r, view, range);
+    if (!rocks_has_damage(r)) return false;
+    struct bypass *bypass = rocks_bypass_hold(r);
+    enum wipe_need need = wipe_need_of(r, bypass, source, range);
+    rocks_bypass_release(bypass);
+    bool has_room = doublings < DROP_DAMAGE_DOUBLINGS || (need == WIPE_ALL && source->expendable);
+    return need != WIPE_INTACT && has_room && !is_readable(r, view, range);
 }
 
 static bool has_large_wipe(struct engine_rocks *r, const struct engine_source *source)
@@ -483,7 +532,7 @@ static bool has_large_wipe(struct engine_rocks *r, const struct engine_source *s
     struct rocks_view *view = rocks_views_hold(r->views, NULL);
     bool large = false;
     for (size_t i = 0; i < source->wipe_count - source->spared_count && !large; i++)
-        large = is_worth_dropping(r, view, source->wipe[i]);
+        large = is_worth_dropping(r, view, source, source->wipe[i]);
     rocks_release_view(r, view);
     return large;
 }
@@ -511,7 +560,7 @@ static int ingest_dropping(struct engine_rocks *r, struct engine_source *source)
     struct rocks_view *next = rocks_views_fork(r->views);
     uint8_t lo[ROCKS_BOUND_BYTES];
     for (size_t i = 0; i < source->wipe_count - source->spared_count; i++)
-        if (is_worth_dropping(r, next, source->wipe[i]))
+        if (is_worth_dropping(r, next, source, source->wipe[i]))
             (void)planes_drop(&next->planes, droppable_part(source->wipe[i], lo));
     int error = ingest_batch(r, source, next);
     (void)rocks_views_release(r->views, next);

@@ -367,6 +367,31 @@ enum engine_result rocks_iter_next(struct engine_iter *it, struct bytes *key, st
 
 /* ---- point reads ---- */
 
+/* An iterator fails in an unreadable range even if the row's own blocks are intact. */
+static enum engine_result get_by_pieces(struct engine *e, const struct engine_snapshot *at,
+                                        struct bytes key, struct buf *value)
+{
+    struct engine_snapshot *own = at ? NULL : rocks_snapshot_new(e);
+    SCOPED_BUF name = {0}, piece = {0};
+    size_t bytes;
+    if (own) at = own;
+    enum engine_result result = rocks_get_in(rocks_of(e), at, key, true, value);
+    bool is_divided = result == ENGINE_FOUND && pieces_decode_marker(buf_bytes(value), &bytes);
+    for (uint32_t i = 0; is_divided && result == ENGINE_FOUND && (!i || value->size < bytes); i++) {
+        pieces_key(&name, key, i);
+        result = rocks_get_in(rocks_of(e), at, buf_bytes(&name), true, &piece);
+        if (result == ENGINE_ABSENT && !i) { /* INV-PIECES-1 */
+            result = ENGINE_FOUND;
+            break;
+        }
+        if (!i) buf_clear(value);
+        buf_append_bytes(value, buf_bytes(&piece));
+        if (result == ENGINE_ABSENT || value->size > bytes) result = ENGINE_E_IO;
+    }
+    if (own) rocks_snapshot_free(e, own);
+    return result;
+}
+
 static enum engine_result get_by_iterator(struct engine *e, const struct engine_snapshot *at,
                                           struct bytes key, bool block, struct buf *value)
 {
@@ -383,7 +408,8 @@ static enum engine_result get_by_iterator(struct engine *e, const struct engine_
     else if (result == ENGINE_FOUND)
         buf_append_bytes(value, stored);
     rocks_iter_free(it);
-    return result;
+    if (result != ENGINE_E_IO) return result;
+    return block ? get_by_pieces(e, at, key, value) : ENGINE_MISS;
 }
 
 /* Only an iterator can read a divided row. Also, if a cache-only read needs a file that is closed,

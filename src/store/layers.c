@@ -65,6 +65,9 @@ void layers_free(struct layers *s)
     layers_parts_free(&s->split_parts);
     range_set_deinit(&s->holes), range_set_deinit(&s->flush.discarded);
     range_set_deinit(&s->discarded), range_set_deinit(&s->newly_discarded);
+    range_set_deinit(&s->damage), range_set_deinit(&s->flush.damage);
+    range_set_deinit(&s->unswept), range_set_deinit(&s->flush.swept);
+    range_set_deinit(&s->flush.expendable);
     buf_deinit(&s->record);
     buf_deinit(&s->lo);
     buf_deinit(&s->hi);
@@ -215,9 +218,9 @@ layers_range_applied(struct layers *s, struct bytes lo, struct bytes hi, bool bl
     return layers_visit(s, &m, s->applied, block, each, ctx);
 }
 
-enum engine_result
-layers_range_salvaged(struct layers *s, struct engine_range range,
-                      bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx)
+static enum engine_result
+range_salvaged(struct layers *s, struct engine_range range,
+               bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx)
 {
     struct merge_iter m;
     struct bytes key, value;
@@ -229,6 +232,19 @@ layers_range_salvaged(struct layers *s, struct engine_range range,
     while ((result = merge_iter_next(&m, &key, &value)) == ENGINE_FOUND)
         if (layers_get(s, key, true, &value) == ENGINE_FOUND && !each(ctx, key, value)) break;
     merge_iter_deinit(&m);
+    return result;
+}
+
+enum engine_result
+layers_range_readable(struct layers *s, struct engine_range range,
+                      bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx)
+{
+    enum engine_result result = ENGINE_ABSENT;
+    struct engine_range part;
+    while (result == ENGINE_ABSENT && range_set_next_part(&s->damage, &range, &part))
+        result = range_set_covers(&s->damage, part.lo)
+                     ? range_salvaged(s, part, each, ctx)
+                     : layers_range(s, part.lo, part.hi, false, true, each, ctx);
     return result;
 }
 
@@ -449,6 +465,24 @@ void layers_add_holes(struct layers *s, const struct range_set *holes)
     range_set_add_all(&s->holes, holes);
 }
 
+const struct range_set *layers_damage(const struct layers *s)
+{
+    return &s->damage;
+}
+
+void layers_set_damage(struct layers *s, const struct range_set *damage)
+{
+    range_set_deinit(&s->damage);
+    range_set_add_all(&s->damage, damage);
+}
+
+void layers_sweep(struct layers *s, const struct range_set *slots)
+{
+    if (!s->scheme || !slots->count) return;
+    range_set_add_all(&s->unswept, slots);
+    s->has_fill = true;
+}
+
 bool layers_may_fill(const struct layers *s)
 {
     return s->applied && !layers_has_wipe(s) && !layers_has_unflushed_split(s);
@@ -485,6 +519,36 @@ bool layers_fill(struct layers *s, struct engine_range range, struct engine_sour
     return filled;
 }
 
+static bool next_saved_row(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
+{
+    struct reader *row = ctx;
+    if (!reader_remaining(row)) return false;
+    *key = reader_blob(row);
+    *value = reader_blob(row);
+    *deleted = false;
+    return true;
+}
+
+bool layers_save_cached(struct layers *s, const struct range_set *ranges)
+{
+    SCOPED_BUF keys = {0}, row = {0};
+    bool is_saved = layers_may_fill(s);
+    if (is_saved) cache_list_keys(s->cache, ranges, &keys);
+    for (struct reader r = reader_of(buf_bytes(&keys)); reader_remaining(&r);) {
+        struct bytes key = reader_blob(&r), value;
+        if (range_set_covers(&s->holes, key) ||
+            engine_get(s->engine, key, true, &row) != ENGINE_E_IO ||
+            cache_get(s->cache, key, &value) != CACHE_VALUE)
+            continue;
+        buf_clear(&row);
+        buf_blob(&row, key), buf_blob(&row, value);
+        struct reader one = reader_of(buf_bytes(&row));
+        is_saved &=
+            layers_fill(s, (struct engine_range){0}, &(struct engine_source){next_saved_row, &one});
+    }
+    return is_saved;
+}
+
 bool layers_has_unflushed_fill(const struct layers *s)
 {
     return s->has_fill || s->flush.has_fill;
@@ -498,12 +562,18 @@ struct layers_rows {
     void *ctx;
 };
 
-struct layers_rows *layers_rows_new(struct layers *s)
+struct layers_rows *layers_rows_new_readable(struct layers *s)
 {
     struct layers_rows *r = mem_zalloc(sizeof *r);
     r->pin = layers_pin_new(s);
-    range_set_deinit(&r->pin->holes);
     layers_find_trash(s, &r->trash);
+    return r;
+}
+
+struct layers_rows *layers_rows_new(struct layers *s)
+{
+    struct layers_rows *r = layers_rows_new_readable(s);
+    range_set_deinit(&r->pin->holes), range_set_deinit(&r->pin->damage);
     return r;
 }
 
@@ -519,7 +589,7 @@ enum engine_result layers_rows_each(struct layers_rows *r, struct engine_range r
 {
     r->each = each;
     r->ctx = ctx;
-    return layers_pin_range(r->pin, range.lo, range.hi, visit_unless_trash, r);
+    return layers_pin_range_readable(r->pin, range.lo, range.hi, visit_unless_trash, r);
 }
 
 void layers_rows_free(struct layers_rows *r)

@@ -18,6 +18,10 @@
  * to it work as usual. INV-LAYERS-1: a read never returns the engine's rows in a hole; it fails
  * with ENGINE_E_IO instead. layers_fill closes a hole.
  *
+ * Damage. The owner of the layers names the ranges that will stay unreadable for some time, whether
+ * they are holes or lie in bad blocks. Flushes then work around them, and so can a reader that need
+ * not see every row. Ordinary reads still fail there.
+ *
  * Borrowing. A returned value is valid until the next change to these layers (a write, a drop, or
  * the start or end of a flush), and at most until the node calls value_cache_end_iteration.
  *
@@ -111,10 +115,9 @@ enum engine_result layers_range(struct layers *s, struct bytes lo, struct bytes 
 enum engine_result
 layers_range_applied(struct layers *s, struct bytes lo, struct bytes hi, bool block,
                      bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx);
-/* Like a blocking layers_range, for a range with a hole or with damage. Visits the rows that are
- * still known and that a point read returns. */
+/* Like a blocking layers_range. In the damage, visits only the rows that a point read returns. */
 enum engine_result
-layers_range_salvaged(struct layers *s, struct engine_range range,
+layers_range_readable(struct layers *s, struct engine_range range,
                       bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx);
 /* A request to load keys from disk after a cache miss. A pool thread reads them, so that a later
  * non-blocking read finds them in a cache. The callback `done` then runs on the event loop. The
@@ -234,7 +237,18 @@ bool layers_pin_detach(struct layers_pin *p);
 enum engine_result layers_pin_range(const struct layers_pin *p, struct bytes lo, struct bytes hi,
                                     bool (*each)(void *ctx, struct bytes key, struct bytes value),
                                     void *ctx);
-/* The same for a range that is read often, in either direction. It fills the engine's cache. */
+/* The same, but in the damage it visits only the rows that a point read returns. There it may also
+ * omit rows that have been deleted since the pin was created. */
+enum engine_result
+layers_pin_range_readable(const struct layers_pin *p, struct bytes lo, struct bytes hi,
+                          bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx);
+/* Visits the keys that such a read tries in the damage. They include all keys that would exist if
+ * the damaged files were removed. Ignore the values. */
+enum engine_result
+layers_pin_salvaged_keys(const struct layers_pin *p, struct engine_range range,
+                         bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx);
+/* Like layers_pin_range, for a range that is read often, in either direction. It fills the engine's
+ * cache. */
 enum engine_result
 layers_pin_lookup_range(const struct layers_pin *p, struct bytes lo, struct bytes hi, bool reverse,
                         bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx);
@@ -273,6 +287,13 @@ void layers_shadow_free(struct layers_shadow *h); /* NULL is allowed */
  * slots, because its flush relies on the owners of a slot's rows (INV-CLEAR-2). */
 const struct range_set *layers_holes(const struct layers *s);
 void layers_add_holes(struct layers *s, const struct range_set *holes);
+/* Returns the damage, which is borrowed until it is set again. */
+const struct range_set *layers_damage(const struct layers *s);
+/* Replaces the damage. Outside the holes, it must come from the engine's last salvage. */
+void layers_set_damage(struct layers *s, const struct range_set *damage);
+/* Makes the next flush delete the rows without an owner in these slots, which a clear may have left
+ * while they had damage (clear.h). Point reads must find all rows of the slots. */
+void layers_sweep(struct layers *s, const struct range_set *slots);
 /* Returns true unless a wipe, a clear, a split or a merge is yet to be flushed. */
 bool layers_may_fill(const struct layers *s);
 /* Makes the puts and deletes of `rows` the state of their keys, and removes `range` from the holes.
@@ -282,7 +303,10 @@ bool layers_may_fill(const struct layers *s);
  *
  * Returns false, and keeps the holes, if a key has only a pending write. Try again later. */
 bool layers_fill(struct layers *s, struct engine_range range, struct engine_source *rows);
-/* Returns true if the engine lacks the result of a call of layers_fill. */
+/* Fills in the rows of these ranges that the value cache has and the engine cannot read. Blocks.
+ * Returns false if it must be repeated later. */
+bool layers_save_cached(struct layers *s, const struct range_set *ranges);
+/* Returns true if the engine lacks the result of a call of layers_fill or layers_sweep. */
 bool layers_has_unflushed_fill(const struct layers *s);
 
 /* The rows of the applied state, with whatever the holes contain. They include garbage only if the
@@ -290,6 +314,8 @@ bool layers_has_unflushed_fill(const struct layers *s);
  * layers, but not the storage engine. */
 struct layers_rows;
 struct layers_rows *layers_rows_new(struct layers *s);
+/* The same, but layers_rows_each then behaves like layers_pin_range_readable. */
+struct layers_rows *layers_rows_new_readable(struct layers *s);
 /* Like layers_pin_range. Successive calls must visit ascending keys. */
 enum engine_result layers_rows_each(struct layers_rows *r, struct engine_range range,
                                     bool (*each)(void *ctx, struct bytes key, struct bytes value),
@@ -306,10 +332,12 @@ size_t layers_memtable_bytes(const struct layers *s);
  * running, or if nothing has changed since the last one.
  *
  * After a failed flush, this call retries the same immutable memtable with its original record and
- * position. Writes applied since then wait for the following flush, unless they include a wipe
- * or a clear, which may delete most of that memtable. */
+ * position. Writes applied since then wait for the following flush, unless they include a wipe,
+ * a clear or a discard, which may remove the cause of the failure. */
 bool layers_flush(struct layers *s, uint64_t applied, struct bytes record);
 bool layers_flushing(const struct layers *s);
+/* Returns how many memtables have become immutable. */
+uint64_t layers_flush_count(const struct layers *s);
 
 /* Computes a checksum (a sum of hashes) and the count of all of a group's keys as of the last
  * applied log entry. Equal data gives an equal checksum, regardless of how much has been flushed.

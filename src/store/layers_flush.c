@@ -27,6 +27,11 @@ bool layers_flushing(const struct layers *s)
     return s->flush.running;
 }
 
+uint64_t layers_flush_count(const struct layers *s)
+{
+    return s->flush.count;
+}
+
 static bool flush_wiped(const struct flush *f, struct bytes key)
 {
     for (size_t i = 0; i < f->parts.count; i++) {
@@ -59,16 +64,20 @@ static bool flush_next(void *ctx, struct bytes *key, struct bytes *value, bool *
     return true;
 }
 
-/* Ingests a memtable that has clears. */
+/* Ingests a memtable that has clears, or slots to sweep. */
 static int flush_ingest_clearing(struct layers *s)
 {
     const struct parts *parts = &s->flush.parts;
-    struct clear_plan plan = {s->scheme};
+    struct clear_plan plan = {s->scheme, &s->flush.damage, &s->flush.swept};
     bool read = true;
     memtable_keep_in_plan(s->immutable, &plan);
     for (const struct part *p = parts->list; read && p < parts->list + parts->count; p++) {
         struct engine_range range = {buf_bytes(&p->lo), buf_bytes(&p->hi)};
         read = clear_plan_replace(&plan, s->engine, range, p->cleared);
+    }
+    for (const struct part *p = parts->list; read && p < parts->list + parts->count; p++) {
+        struct engine_range range = {buf_bytes(&p->lo), buf_bytes(&p->hi)};
+        read = clear_plan_sweep(&plan, s->engine, range, p->cleared);
     }
     clear_plan_finish(&plan);
     int error = read ? clear_plan_ingest(&plan, s->engine, &s->flush.source) : -EIO;
@@ -86,7 +95,8 @@ static int flush_discarded(struct layers *s)
         struct engine_range range = range_set_at(set, i);
         buf_append(&wipe, &range, sizeof range);
     }
-    struct engine_source source = {engine_no_rows, NULL, (const void *)wipe.data, set->count};
+    struct engine_source source = {engine_no_rows, NULL, (const void *)wipe.data, set->count,
+                                   .expendable = &(struct range_set){0}};
     return set->count ? engine_ingest(s->engine, &source) : 0;
 }
 
@@ -94,7 +104,7 @@ static void flush_run(void *ctx)
 {
     struct layers *s = ctx;
     if ((s->flush.error = flush_discarded(s))) return;
-    s->flush.error = memtable_cleared(s->immutable, ALL_VERSIONS, NULL)
+    s->flush.error = memtable_cleared(s->immutable, ALL_VERSIONS, NULL) || s->flush.swept.count
                          ? flush_ingest_clearing(s)
                          : engine_ingest(s->engine, &s->flush.source);
 }
@@ -129,6 +139,8 @@ static void flush_end(void *ctx)
     ranges_deinit(&s->flush.trash);
     mem_free(s->flush.wipe);
     s->flush.wipe = NULL;
+    /* Rows may become unreadable before a retry, and a sweep must not keep the flush failing. */
+    range_set_deinit(&s->flush.swept);
     if (s->flush.error == 0) flush_succeeded(s);
     s->flushed(s->ctx, s->flush.position, s->flush.error);
 }
@@ -224,6 +236,22 @@ static struct memtable *fold(const struct layers *s, struct memtable *older, str
     return both;
 }
 
+/* A sweep needs all owners of a slot, so it leaves out the slots with a hole or a discard. */
+static void freeze_ranges(struct layers *s)
+{
+    struct flush *f = &s->flush;
+    struct range_set incomplete = {0};
+    range_set_deinit(&s->newly_discarded), range_set_deinit(&f->discarded);
+    range_set_add_all(&f->discarded, &s->discarded);
+    range_set_add_all(&incomplete, &s->holes), range_set_add_all(&incomplete, &s->discarded);
+    range_set_round_to_slots(&incomplete);
+    f->swept = s->unswept;
+    s->unswept = (struct range_set){0};
+    range_set_remove_all(&f->swept, &incomplete);
+    range_set_clip(&f->swept, (struct engine_range){buf_bytes(&s->lo), buf_bytes(&s->hi)});
+    range_set_deinit(&incomplete);
+}
+
 /* If the memtable of a failed flush still exists, it becomes part of the new immutable one. */
 static void layers_freeze(struct layers *s, struct bytes record)
 {
@@ -238,7 +266,8 @@ static void layers_freeze(struct layers *s, struct bytes record)
     s->flush.position = s->applied;
     s->flush.has_fill |= s->has_fill;
     s->has_fill = false;
-    range_set_deinit(&s->newly_discarded);
+    s->flush.count++;
+    freeze_ranges(s);
     layers_parts_free(parts);
     *parts = s->split_parts;
     s->split_parts = (struct parts){0};
@@ -260,6 +289,12 @@ static void flush_make_wipe(struct flush *f)
     }
     f->source.wipe = f->wipe;
     f->source.wipe_count = count;
+    range_set_deinit(&f->expendable);
+    if (!f->damage.count) return;
+    for (size_t i = 0; i < f->trash.count; i++)
+        if (range_set_overlaps(&f->damage, f->trash.list[i]))
+            range_set_add(&f->expendable, f->trash.list[i]);
+    f->source.expendable = &f->expendable;
 }
 
 static void flush_start(struct layers *s)
@@ -268,8 +303,8 @@ static void flush_start(struct layers *s)
     ASSERT(!f->running && !memtable_has_pending(s->immutable));
     f->running = true;
     f->part_at = f->trash_at = 0;
-    range_set_deinit(&f->discarded);
-    range_set_add_all(&f->discarded, &s->discarded);
+    range_set_deinit(&f->damage);
+    range_set_add_all(&f->damage, &s->damage);
     ranges_add_trash(&f->trash, s->immutable, ALL_VERSIONS);
     ranges_sort(&f->trash);
     f->source = (struct engine_source){.next = flush_next, .ctx = s};
@@ -280,10 +315,12 @@ static void flush_start(struct layers *s)
 }
 
 /* Returns true if a later wipe or clear may have deleted the keys of a memtable whose flush has
- * failed. On a full disk that memtable might never fit, and no space could then be freed. */
+ * failed. On a full disk that memtable might never fit, and no space could then be freed. Likewise,
+ * a discard may have deleted the unreadable rows that the flush needs. */
 static bool supersedes_failed_flush(const struct layers *s)
 {
-    return !layers_has_unflushed_split(s) && hides_older_layers(s->memtable, s->applied);
+    return !layers_has_unflushed_split(s) &&
+           (hides_older_layers(s->memtable, s->applied) || s->newly_discarded.count);
 }
 
 bool layers_flush(struct layers *s, uint64_t applied, struct bytes record)

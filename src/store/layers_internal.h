@@ -36,8 +36,11 @@ struct flush {
     struct parts parts; /* The split-off ranges and the group's own range, sorted by record key. */
     size_t part_at;     /* Index of the next record to yield. */
     struct engine_source source;
-    struct engine_range *wipe;  /* The wiped parts and the trashed prefixes. */
-    struct range_set discarded; /* A copy for the pool thread. */
+    struct engine_range *wipe;         /* The wiped parts and the trashed prefixes. */
+    struct range_set discarded, swept; /* Those of the immutable memtable. */
+    struct range_set damage;           /* A copy for the pool thread. */
+    struct range_set expendable;
+    uint64_t count;
     struct ranges trash;
     size_t trash_at;
     struct memtable_cursor cursor;
@@ -61,7 +64,9 @@ struct layers {
     /* The memtable being flushed, or NULL. It has no pending writes. */
     struct memtable *immutable;
     struct flush flush;
-    struct range_set holes;
+    struct range_set holes, damage;
+    struct range_set
+        unswept; /* The slots that layers_sweep has named since the last flush began. */
     struct range_set discarded, newly_discarded; /* In both memtables, and in the active one. */
     bool has_fill;      /* layers_fill was called since the active memtable was started. */
     struct buf record;  /* The applied record that the engine holds. */
@@ -91,7 +96,7 @@ struct layers_pin {
     uint64_t cleared[2]; /* The classes that these memtables hide in the older layers. */
     const struct clear_scheme *scheme;
     uint64_t upto;
-    struct range_set holes;
+    struct range_set holes, damage;
 };
 
 /* Every change to the layers invalidates the values that were borrowed from them. */

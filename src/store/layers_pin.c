@@ -17,6 +17,7 @@ struct layers_pin *layers_pin_new(struct layers *s)
     p->cleared[1] = p->immutable ? memtable_cleared(p->immutable, p->upto, NULL) : 0;
     p->scheme = s->scheme;
     range_set_add_all(&p->holes, &s->holes), range_set_add_all(&p->holes, &s->discarded);
+    range_set_add_all(&p->damage, &s->damage);
     p->snap = engine_snapshot_new(s->engine);
     return p;
 }
@@ -30,7 +31,7 @@ void layers_pin_free(struct layers_pin *p)
         memtable_unpin(p->memtable, p->upto);
     if (p->immutable) memtable_unpin(p->immutable, p->upto);
     engine_snapshot_free(p->engine, p->snap);
-    range_set_deinit(&p->holes);
+    range_set_deinit(&p->holes), range_set_deinit(&p->damage);
     mem_free(p);
 }
 
@@ -100,6 +101,44 @@ enum engine_result layers_pin_range(const struct layers_pin *p, struct bytes lo,
     if (bytes_compare(m.lo, m.hi) >= 0) return at_end;
     if (pin_merge_memtables(p, &m)) merge_iter_add_snapshot(&m, p->engine, p->snap);
     return layers_merge_visit(&m, at_end, each, ctx);
+}
+
+enum engine_result
+layers_pin_salvaged_keys(const struct layers_pin *p, struct engine_range range,
+                         bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx)
+{
+    struct merge_iter m;
+    merge_iter_init(&m, range.lo, range.hi, false);
+    if (pin_merge_memtables(p, &m)) merge_iter_add_salvaged(&m, p->engine);
+    return layers_merge_visit(&m, ENGINE_ABSENT, each, ctx);
+}
+
+struct readable_visit {
+    const struct layers_pin *pin;
+    bool (*each)(void *ctx, struct bytes key, struct bytes value);
+    void *ctx;
+};
+
+static bool visit_if_readable(void *ctx, struct bytes key, struct bytes)
+{
+    const struct readable_visit *v = ctx;
+    SCOPED_BUF value = {0};
+    return layers_pin_fetch(v->pin, key, &value) != ENGINE_FOUND ||
+           v->each(v->ctx, key, buf_bytes(&value));
+}
+
+enum engine_result
+layers_pin_range_readable(const struct layers_pin *p, struct bytes lo, struct bytes hi,
+                          bool (*each)(void *ctx, struct bytes key, struct bytes value), void *ctx)
+{
+    struct readable_visit visit = {p, each, ctx};
+    struct engine_range rest = {lo, hi}, part;
+    enum engine_result result = ENGINE_ABSENT;
+    while (result == ENGINE_ABSENT && range_set_next_part(&p->damage, &rest, &part))
+        result = range_set_covers(&p->damage, part.lo)
+                     ? layers_pin_salvaged_keys(p, part, visit_if_readable, &visit)
+                     : layers_pin_range(p, part.lo, part.hi, each, ctx);
+    return result;
 }
 
 enum engine_result

@@ -69,6 +69,21 @@ bool range_set_stop_at(const struct range_set *s, struct engine_range *r, bool r
     return true;
 }
 
+bool range_set_next_part(const struct range_set *s, struct engine_range *rest,
+                         struct engine_range *part)
+{
+    *part = *rest;
+    if (bytes_compare(rest->lo, rest->hi) >= 0) return false;
+    uint32_t i = s ? range_set_find(s, rest->lo) : 0;
+    if (s && i < s->count) {
+        struct engine_range next = range_set_at(s, i);
+        struct bytes end = bytes_compare(next.lo, rest->lo) <= 0 ? next.hi : next.lo;
+        if (bytes_compare(end, part->hi) < 0) part->hi = end;
+    }
+    rest->lo = part->hi;
+    return true;
+}
+
 bool range_set_equal(const struct range_set *a, const struct range_set *b)
 {
     bool equal = a->count == b->count;

@@ -29,6 +29,10 @@ bool range_set_overlaps(const struct range_set *s, struct engine_range r);
 /* Ends `r` where a reader that starts at r->lo, or at r->hi if `reverse`, first meets the set. The
  * new bound is borrowed from the set. Returns false if `r` has no key of the set. */
 bool range_set_stop_at(const struct range_set *s, struct engine_range *r, bool reverse);
+/* Moves the start of `rest` into `part`, which then lies wholly inside or wholly outside the set.
+ * Returns false if `rest` is empty. `s` may be NULL, and must not change between the calls. */
+bool range_set_next_part(const struct range_set *s, struct engine_range *rest,
+                         struct engine_range *part);
 bool range_set_equal(const struct range_set *a, const struct range_set *b);
 
 /* These functions ignore an empty `r`, and copy its bounds, which must not point into the set. */

@@ -117,3 +117,10 @@ bool rocks_classes_find(rocksdb_t *db, const uint8_t *lo, size_t lo_size, const 
         db, lo, lo_size, hi, hi_size, PROPERTY,
         [&](const std::string &record) { return add_slots(record, classes, slots); });
 }
+
+bool rocks_classes_of_file(const rocksdb::TableProperties &file, uint8_t *slots)
+{
+    auto record = file.user_collected_properties.find(PROPERTY);
+    return record != file.user_collected_properties.end() &&
+           add_slots(record->second, UINT64_MAX, slots);
+}

@@ -28,5 +28,10 @@ bool rocks_classes_find(rocksdb_t *db, const uint8_t *lo, size_t lo_size, const 
 
 #ifdef __cplusplus
 }
+
+#include <rocksdb/table_properties.h>
+
+/* Like rocks_classes_find, for one file and all classes. */
+bool rocks_classes_of_file(const rocksdb::TableProperties &file, uint8_t *slots);
 #endif
 #endif

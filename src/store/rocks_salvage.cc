@@ -1,10 +1,13 @@
 #include "store/rocks_salvage.h"
+#include "store/rocks_classes.h"
 
 #include <rocksdb/listener.h>
 #include <rocksdb/metadata.h>
 #include <rocksdb/snapshot.h>
 
 #include <algorithm>
+#include <array>
+#include <list>
 #include <set>
 
 using rocksdb::Slice;
@@ -17,6 +20,9 @@ namespace
 const size_t PREFIX_BYTES_MAX = 24;
 const uint64_t ISLAND_PROBES = 32;
 const uint64_t ROW_COST_BYTES = 64;
+const size_t SEPARATOR_BYTES_MAX = 1024; /* The same for the end of a block. */
+
+using SlotSet = std::array<uint8_t, 65536 / 8>;
 
 using Identity = std::pair<string, uint64_t>;
 
@@ -41,6 +47,84 @@ rocks_slice slice_of(const Slice &key)
 {
     return {key.data(), key.size()};
 }
+
+string next_prefix(string key)
+{
+    for (size_t i = key.size(); i-- && !++key[i];) continue;
+    return key;
+}
+
+/* Reads the keys below `hi` in the intact blocks of one file. */
+class FileKeys
+{
+  public:
+    FileKeys(rocksdb::DB *db, const Identity &file, const string &from, const string &end)
+        : store(db), hi(end), after_hi(end + '\0'), bound(after_hi)
+    {
+        read.ignore_range_deletions = true; /* INV-ROCKS-1 */
+        read.fill_cache = false;
+        read.iterate_upper_bound = &bound;
+        read.table_filter = [file](const rocksdb::TableProperties &other) {
+            return identity_of(other) == file;
+        };
+        resume(from);
+    }
+    /* Returns the current key, or `hi` at the end. */
+    string key() const
+    {
+        return it && it->Valid() ? std::min(it->key().ToString(), hi) : hi;
+    }
+    void next()
+    {
+        string after = key() + '\0';
+        it->Next();
+        if (!it->status().ok()) resume(after);
+    }
+
+  private:
+    rocksdb::DB *store;
+    const string hi, after_hi;
+    const Slice bound;
+    rocksdb::ReadOptions read;
+    std::unique_ptr<rocksdb::Iterator> it;
+
+    /* Returns an empty string after a success, and otherwise one that identifies the bad block.
+     * RocksDB and rocks_crypt.cc report its position only in the text of the error. */
+    string seek(const string &key)
+    {
+        it.reset(store->NewIterator(read));
+        it->Seek(key);
+        if (it->status().ok()) return "";
+        string error = it->status().ToString();
+        for (const string word : {" offset ", " byte "})
+            if (size_t at = error.find(word); at != string::npos)
+                return std::to_string(strtoull(error.c_str() + at + word.size(), nullptr, 10));
+        return "unknown";
+    }
+
+    /* Returns the lowest key above `from` whose seek does not fail in this block. A seek finds a
+     * block up to its key in the file's index, which this function determines byte by byte. */
+    string end_of(const string &block, const string &from)
+    {
+        auto fails = [&](const string &k) { return k <= from || (k < hi && seek(k) == block); };
+        string key;
+        if (seek(hi) == block) return hi;
+        while (fails(key + '\0')) {
+            if (key.size() >= SEPARATOR_BYTES_MAX) return next_prefix(key);
+            unsigned byte = 0;
+            for (unsigned bit = 0x80; bit; bit >>= 1)
+                if (fails(key + static_cast<char>(byte | bit))) byte |= bit;
+            key += static_cast<char>(byte);
+        }
+        return key + '\0';
+    }
+
+    void resume(string from)
+    {
+        for (string block; from < hi && !(block = seek(from)).empty();) from = end_of(block, from);
+        if (from >= hi) it.reset();
+    }
+};
 
 /* Reads one state of the store up to `hi`, with and without some files. */
 class Readers
@@ -77,6 +161,12 @@ class Readers
         with->Seek(key);
         without->Seek(key);
         return ok();
+    }
+    rocksdb::Status get(const string &key, string &value)
+    {
+        rocksdb::ReadOptions point = read;
+        point.iterate_upper_bound = nullptr;
+        return store->Get(point, key, &value);
     }
     /* Returns a key above `from` at which reading can continue, or the upper bound. It skips the
      * damage, and then steps back to it. */
@@ -121,12 +211,6 @@ class Readers
         uint64_t bytes = 0;
         if (lo < hi) store->GetApproximateSizes(&range, 1, &bytes).PermitUncheckedError();
         return bytes;
-    }
-
-    static string next_prefix(string key)
-    {
-        for (size_t i = key.size(); i-- && !++key[i];) continue;
-        return key;
     }
 
     /* Returns the highest prefix that passes a test, which all lower ones must pass too. */
@@ -183,9 +267,11 @@ class DamageListener : public rocksdb::EventListener
 struct rocks_salvage {
     rocksdb::DB *db;
     std::set<Identity> files;
+    SlotSet class_slots{};
     std::set<uint64_t> lost_files;
     std::vector<Range> ranges; /* Those that remain, the lowest last. */
     string from;               /* The keys below it are done. */
+    string unreadable_end;     /* Of the last unreadable range. */
 
     /* RocksDB reads the properties of a closed file without opening the rest of it. An iterator's
      * filter sees only the files that did open. */
@@ -214,6 +300,8 @@ struct rocks_salvage {
         if (known != near.end()) files.insert(identity_of(*known->second));
         if (known == near.end() || !opens(first, identity_of(*known->second)))
             lost_files.insert(file.file_number);
+        if (known == near.end() || !rocks_classes_of_file(*known->second, class_slots.data()))
+            class_slots.fill(UINT8_MAX);
         ranges.push_back({file.smallestkey, file.largestkey + '\0', known == near.end()});
     }
 
@@ -233,10 +321,39 @@ struct rocks_salvage {
             if (order <= 0) a.Next();
             if (order >= 0) b.Next();
         }
-        bool has_failed = !r.ok();
-        string next = has_failed ? r.find_readable(from) : hi;
-        if (has_failed) sink->unreadable(sink->ctx, slice_of(from), slice_of(next));
-        from = next;
+        if (r.ok()) {
+            from = hi;
+            return;
+        }
+        unreadable_end = r.find_readable(from);
+        sink->unreadable(sink->ctx, slice_of(from), slice_of(unreadable_end));
+    }
+
+    /* Moves `from` forward, to unreadable_end at most. If another file fails too, the next salvage
+     * includes it. */
+    void compare_by_point_reads(uint64_t bytes, const rocks_salvage_sink *sink)
+    {
+        Readers r(db, files, unreadable_end);
+        rocksdb::Iterator &intact = *r.without;
+        std::list<FileKeys> damaged;
+        for (const Identity &file : files) damaged.emplace_back(db, file, from, unreadable_end);
+        intact.Seek(from);
+        for (uint64_t read = 0; intact.status().ok();) {
+            string key = intact.Valid() ? intact.key().ToString() : unreadable_end, value;
+            for (const FileKeys &keys : damaged) key = std::min(key, keys.key());
+            if (key == unreadable_end) break;
+            if (read >= bytes) return;
+            rocksdb::Status got = r.get(key, value);
+            bool is_kept = intact.Valid() && intact.key() == key;
+            if (got.ok() ? !is_kept || intact.value() != value : is_kept && got.IsNotFound())
+                sink->differs(sink->ctx, slice_of(key));
+            read += ROW_COST_BYTES + value.size();
+            from = key + '\0';
+            if (is_kept) intact.Next();
+            for (FileKeys &keys : damaged)
+                if (keys.key() == key) keys.next();
+        }
+        from = unreadable_end;
     }
 };
 
@@ -271,6 +388,8 @@ bool rocks_salvage_step(struct rocks_salvage *s, uint64_t bytes,
     s->from = std::max(s->from, range.lo);
     if (range.is_lost)
         sink->unreadable(sink->ctx, slice_of(range.lo), slice_of(range.hi));
+    else if (s->from < s->unreadable_end)
+        s->compare_by_point_reads(bytes, sink);
     else if (s->from < range.hi)
         s->compare(range.hi, bytes, sink);
     if (range.is_lost || s->from >= range.hi) s->ranges.pop_back();
@@ -279,16 +398,22 @@ bool rocks_salvage_step(struct rocks_salvage *s, uint64_t bytes,
 
 struct rocks_files {
     std::set<Identity> identities;
+    SlotSet class_slots;
 };
 
 struct rocks_files *rocks_salvage_files(const struct rocks_salvage *s)
 {
-    return new rocks_files{s->files};
+    return new rocks_files{s->files, s->class_slots};
 }
 
 void rocks_files_free(struct rocks_files *files)
 {
     delete files;
+}
+
+bool rocks_files_have_class_rows(const struct rocks_files *files, uint16_t slot)
+{
+    return files->class_slots[slot / 8] >> slot % 8 & 1;
 }
 
 /* RocksDB's C API has no table filter. Its struct starts with the C++ options. */

@@ -7,6 +7,10 @@
  * the unreadable ranges change. Reading the files alone would not do, because RocksDB's iterators
  * hide the deletions in them.
  *
+ * An iterator fails throughout an unreadable range, but a point read fails only if it needs the bad
+ * block. The salvage therefore also reports the keys in such a range whose point read gives another
+ * result than the other files do. It finds them by reading each damaged file alone.
+ *
  * All keys here are stored keys (rocks_planes.h).
  *
  * Threading: one thread at a time. All functions block. */
@@ -45,6 +49,8 @@ bool rocks_salvage_step(struct rocks_salvage *s, uint64_t bytes,
 struct rocks_files;
 struct rocks_files *rocks_salvage_files(const struct rocks_salvage *s);
 void rocks_files_free(struct rocks_files *files);
+/* Returns false only if none of the files has a value of any class in this slot (clear.h). */
+bool rocks_files_have_class_rows(const struct rocks_files *files, uint16_t slot);
 /* Makes iterators with these options ignore the files. The options borrow the set. */
 void rocks_files_skip(const struct rocks_files *files, rocksdb_readoptions_t *options);
 

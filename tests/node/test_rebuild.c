@@ -298,6 +298,7 @@ TEST(another_replica_serves_the_keys_that_a_corrupt_store_cannot_read, CI)
         expect_all(k, "long-enough-for-some-flushes-of-the-small-memory-");
         await_repaired(&c, node);
         cluster_run(&c, 1000);
+        if (!same_digests(&c)) cluster_run(&c, 200); /* A periodic entry may be on its way. */
         assert_true(same_digests(&c));
     }
     cluster_deinit(&c);

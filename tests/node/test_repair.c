@@ -316,9 +316,9 @@ TEST(a_split_does_not_get_the_last_copy_of_a_key_removed, CI)
 {
     struct cluster c;
     start(&c, 1);
-    corrupt(&c, 0, 12000, 12200), scrub(&c, 0);
-    AWAIT(&c, repair_lacks_only_lost(replica_on(&c, 0)));
     split_without_flush(&c, 1);
+    corrupt(&c, 0, 12000, 12200), scrub(&c, 0);
+    AWAIT(&c, repair_lost(replica_on(&c, 0)));
     run(&c, 30000);
     engine_mem_heal(c.member[0].disk);
     run(&c, 10000);
@@ -574,7 +574,6 @@ struct roles {
 static struct roles flush_beyond_the_followers(struct cluster *c, uint32_t nodes)
 {
     start(c, nodes);
-    cluster_run(c, 5); /* The followers must flush after their last report. */
     uint32_t leader = cluster_leader(c, 0);
     struct roles r = {leader, (leader + 1) % nodes, (leader + 2) % nodes};
     cluster_kill(c, r.receiver);
@@ -582,6 +581,9 @@ static struct roles flush_beyond_the_followers(struct cluster *c, uint32_t nodes
     for (int i = 0; i < KEYS; i++) client_sendf(k, FILL_STRING "new%d %d", i, VALUE_BYTES);
     for (int i = 0; i < KEYS; i++) client_expect(k, ":500\r\n");
     for (int i = 0; i < 5; i++) write_keys(c, r.sender), flush_all(c);
+    /* The followers flush after their last report. */
+    client_check(k, "SET last 0", "+OK\r\n");
+    cluster_run(c, 150), flush_now(c), cluster_run(c, 20);
     client_check(k, "SET last 1", "+OK\r\n");
     for (uint32_t i = 0; i < nodes; i++)
         if (i != r.sender && i != r.receiver) cluster_kill(c, i);

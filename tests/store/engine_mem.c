@@ -43,6 +43,7 @@ struct engine_mem_disk {
     pthread_mutex_t lock;
     struct array *array;
     bool full, keeps_garbage;
+    uint64_t damage_changes;
     struct item **garbage; /* Replaced items, oldest first. Each holds a reference. */
     size_t garbage_count, garbage_capacity;
 };
@@ -196,6 +197,7 @@ bool engine_mem_corrupt(struct engine_mem_disk *d, struct bytes lo, struct bytes
     size_t from = array_lower(a, lo), to = array_lower(a, hi);
     for (size_t i = from; i < to; i++)
         if (!a->item[i]->corrupt) a->item[i]->corrupt = CORRUPT;
+    d->damage_changes++;
     pthread_mutex_unlock(&d->lock);
     return from < to;
 }
@@ -205,6 +207,7 @@ void engine_mem_heal(struct engine_mem_disk *d)
     pthread_mutex_lock(&d->lock);
     for (size_t i = 0; i < d->array->count; i++)
         if (d->array->item[i]->corrupt != REMOVED) d->array->item[i]->corrupt = INTACT;
+    d->damage_changes++;
     pthread_mutex_unlock(&d->lock);
 }
 
@@ -552,6 +555,11 @@ static bool mem_suspects_damage(struct engine *e)
     return mem_of(e)->recalls_damage;
 }
 
+static uint64_t mem_damage_epoch(struct engine *e)
+{
+    return mem_of(e)->disk->damage_changes + 1;
+}
+
 /* Reports each series of corrupt items as one range. */
 static int mem_salvage(struct engine *e, struct range_set *unreadable)
 {
@@ -627,6 +635,7 @@ struct engine *engine_mem_open(struct engine_mem_disk *d)
         .scrub = mem_scrub,
         .suspects_damage = mem_suspects_damage,
         .salvage = mem_salvage,
+        .damage_epoch = mem_damage_epoch,
         .salvaged_keys_new = mem_salvaged_keys_new,
         .repair = mem_repair,
         .close = mem_close,

@@ -152,6 +152,56 @@ TEST(only_the_keys_of_the_bad_blocks_are_lost_and_no_deleted_key_returns)
     }
 }
 
+static uint32_t count_salvaged_keys(struct store *s, const bool readable[KEYS])
+{
+    struct engine_iter *it = s->engine->ops->salvaged_keys_new(
+        s->engine, (struct engine_range){BYTES("k0"), BYTES("kz")});
+    struct bytes key, value;
+    uint32_t count = 0;
+    int64_t number;
+    while (engine_iter_next(s->engine, it, &key, &value) == ENGINE_FOUND) {
+        for (number = 0, key.data++; --key.size; key.data++) number = 10 * number + *key.data - '0';
+        count += readable[number / 7] && s->version[number / 7];
+    }
+    engine_iter_free(s->engine, it);
+    return count;
+}
+
+/* The unreadable ranges of the files overlap, and some files have several bad blocks. */
+TEST(a_salvage_saves_every_key_that_a_point_read_returns, CI)
+{
+    for (uint64_t seed = 1; seed <= test_rounds(30); seed++) {
+        struct store s;
+        struct range_set lost = {0};
+        SCOPED_BUF got = {0};
+        bool readable[KEYS];
+        uint32_t existing = 0;
+        store_init(&s, seed);
+        for (int i = 0; i < 12; i++)
+            flip(&s, prng_below(&s.random, 3), 300 + prng_below(&s.random, 300));
+        reopen(&s);
+        scrub_all(&s);
+        assert_int_equal(world_salvage(s.engine, &lost), 0);
+        for (uint32_t i = 0; i < KEYS; i++) {
+            readable[i] = engine_get(s.engine, key_of(&s, i), true, &got) != ENGINE_E_IO;
+            existing += readable[i] && s.version[i];
+        }
+        assert_int_equal(count_salvaged_keys(&s, readable), existing);
+        assert_int_equal(s.engine->ops->repair(s.engine, &(struct engine_source){no_rows}), 0);
+        reopen(&s);
+        range_set_deinit(&lost);
+        for (uint32_t i = 0; i < KEYS; i++) {
+            SCOPED_BUF end = buf_copy(key_of(&s, i));
+            buf_u8(&end, 0);
+            if (!readable[i])
+                range_set_add(&lost, (struct engine_range){key_of(&s, i), buf_bytes(&end)});
+        }
+        assert_in_range(check_keys(&s, &lost), 1, KEYS / 4);
+        range_set_deinit(&lost);
+        store_deinit(&s);
+    }
+}
+
 TEST(a_file_that_becomes_readable_again_is_no_longer_damaged)
 {
     struct store s;
@@ -272,6 +322,38 @@ TEST(a_small_range_with_a_bad_block_can_be_wiped_after_many_readable_ones)
     assert_int_equal(wipe_keys(&s, bad - 100, bad + 200), 0);
     assert_int_equal(check_keys(&s, &(struct range_set){0}), 0);
     store_deinit(&s);
+}
+
+/* The map has room for about 500 small ranges. */
+TEST(any_number_of_ranges_in_located_damage_can_be_wiped)
+{
+    enum { RANGES = 1000, BOUND = 12 };
+    for (int is_expendable = 0; is_expendable < 2; is_expendable++) {
+        struct store s;
+        struct range_set lost = {0}, none = {0};
+        char bound[RANGES][2][BOUND];
+        struct engine_range wipe[RANGES];
+        SCOPED_BUF got = {0};
+        uint32_t bad = 0;
+        store_init(&s, 1);
+        flip(&s, 2, 500);
+        reopen(&s);
+        scrub_all(&s);
+        assert_int_equal(world_salvage(s.engine, &lost), 0);
+        while (engine_get(s.engine, key_of(&s, bad), true, &got) != ENGINE_E_IO) bad++;
+        for (unsigned i = 0; i < RANGES; i++) {
+            for (unsigned k = 0; k < 2; k++)
+                (void)snprintf(bound[i][k], BOUND, "k%05u%04u", bad * 7 % 100000, 2 * i + k);
+            wipe[i] = (struct engine_range){bytes_str(bound[i][0]), bytes_str(bound[i][1])};
+        }
+        struct engine_source source = {no_rows, NULL, wipe, RANGES};
+        assert_int_equal(engine_ingest(s.engine, &source), -EIO);
+        source.expendable = is_expendable ? &lost : &none;
+        assert_int_equal(engine_ingest(s.engine, &source), 0);
+        assert_in_range(check_keys(&s, &lost), 1, KEYS / 20);
+        range_set_deinit(&lost);
+        store_deinit(&s);
+    }
 }
 
 /* Reads the keys [first, end) in either direction. All rows before an error must be right. */

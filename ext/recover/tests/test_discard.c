@@ -165,14 +165,131 @@ TEST(keys_with_unreadable_names_are_counted_and_leave_no_rows_behind)
     lose_rows(3, KEYS_META, "\r\n:2\r\n", 2);
 }
 
+static void give_up(struct cluster *c, struct buf *reply)
+{
+    run(c, 5000);
+    assert_true(bytes_starts_with(discard(c, "APPLY", reply), "*"));
+    await_repair(c);
+}
+
 TEST(a_collection_with_unreadable_elements_is_named_and_deleted_whole)
 {
-    lose_rows(3, KEYS_SUB, "\r\n:0\r\n:0\r\n$4\r\n{a}0\r\n", 1);
+    struct cluster c;
+    SCOPED_BUF reply = {0};
+    start(&c, 3);
+    uint32_t rows_per_key = count_rows(&c, KEYS_SUB) / KEYS;
+    for (uint32_t i = 0; i < 3; i++) corrupt(&c, i, KEYS_SUB, 1, rows_per_key - 1);
+    give_up(&c, &reply);
+    assert_non_null(memmem(reply.data, reply.size, ":0\r\n:0\r\n$4\r\n{a}0\r\n", 18));
+    check_keys(&c, 1, rows_per_key);
+    cluster_deinit(&c);
+}
+
+/* Loses single rows of the value that the script `create` makes. If it stays, it passes `check`. */
+static void lose_any_row(const char *create, const char *check, bool may_be_deleted)
+{
+    uint32_t kept = 0, rows = 1;
+    for (uint32_t row = 0; row < rows; row += 3) {
+        struct cluster c;
+        SCOPED_BUF reply = {0};
+        cluster_init(&c, 1, 1, 1);
+        struct client *k = client_open(&c, 0);
+        client_sendf(k, "EVAL \"local k=KEYS[1] %s return redis.call('expire',k,9999)\" 1 {a}",
+                     create);
+        client_expect(k, ":1\r\n");
+        flush_all(&c);
+        rows = count_rows(&c, KEYS_SUB) - 1;
+        corrupt(&c, 0, KEYS_SUB, row, row + 1);
+        give_up(&c, &reply);
+        k = client_open(&c, 0);
+        client_sendf(k, "EXISTS {a}");
+        bool exists = bytes_equal(client_reply(k, &reply), BYTES(":1\r\n"));
+        assert_true(exists || may_be_deleted);
+        kept += exists;
+        client_sendf(k,
+                     "EVAL \"local k=KEYS[1] if redis.call('ttl',k)<9000 then return 0 end %s "
+                     "return redis.call('del',k)\" 1 {a}",
+                     check);
+        client_expect(k, exists ? ":1\r\n" : ":0\r\n");
+        flush_all(&c);
+        assert_int_equal(count_rows(&c, KEYS_SUB) + count_rows(&c, KEYS_EXPIRY), 0);
+        assert_int_equal(key_counts_at(&replica_on(&c, 0)->shard->key_counts, 0, 15495).bytes, 0);
+        cluster_deinit(&c);
+    }
+    assert_true(kept);
+}
+
+TEST(a_collection_whose_elements_are_all_readable_is_rebuilt, CI)
+{
+    lose_any_row("for i=1,200 do redis.call('zadd',k,i,'m'..i) end",
+                 "for i=1,200 do assert(redis.call('zrank',k,'m'..i)==i-1) end", false);
+    lose_any_row("for i=1,200 do redis.call('hsetex',k,'EX',5000+i,'FIELDS',1,'f'..i,i) end",
+                 "for i=1,200 do assert(redis.call('httl',k,'FIELDS',1,'f'..i)[1]>4000) "
+                 "assert(redis.call('hdel',k,'f'..i+1)==(i<200 and 1 or 0)) "
+                 "redis.call('hsetex',k,'EX',5000,'FIELDS',1,'f'..i+1,1) end",
+                 true);
+    lose_any_row("for i=1,200 do redis.call('xadd',k,i..'-1','f',i) end "
+                 "redis.call('xgroup','create',k,'g',0) "
+                 "redis.call('xreadgroup','group','g','c','streams',k,'>')",
+                 "assert(#redis.call('xrange',k,'-','+')==200) "
+                 "redis.call('xgroup','create',k,'g',0)",
+                 true);
 }
 
 TEST(unreadable_rows_of_the_expiry_index_are_written_again_and_cost_no_key)
 {
     lose_rows(3, KEYS_EXPIRY, "\r\n:0\r\n", 0);
+}
+
+/* The real engine has such ranges, in which point reads work although a scan fails. */
+static int (*salvage_exactly)(struct engine *e, struct range_set *unreadable);
+static int salvage_whole_slot(struct engine *e, struct range_set *unreadable)
+{
+    int result = salvage_exactly(e, unreadable);
+    if (!result)
+        range_set_add(unreadable, (struct engine_range){BYTES("\x3c\x87"), BYTES("\x3c\x88")});
+    return result;
+}
+
+static void widen_damage(struct cluster *c, uint32_t node, struct engine_ops *ops)
+{
+    struct engine *e = c->member[node].node->config.engine;
+    *ops = *e->ops;
+    salvage_exactly = ops->salvage;
+    ops->salvage = salvage_whole_slot;
+    e->ops = ops;
+}
+
+TEST(a_key_that_any_replica_can_read_stays_although_none_can_scan_its_range)
+{
+    struct cluster c;
+    struct engine_ops ops[3];
+    SCOPED_BUF reply = {0};
+    start(&c, 3);
+    uint32_t rows_per_key = count_rows(&c, KEYS_SUB) / KEYS;
+    for (uint32_t i = 0; i < 3; i++) {
+        widen_damage(&c, i, &ops[i]);
+        corrupt(&c, i, KEYS_META, 5, 6), corrupt(&c, i, KEYS_META, 10 + i, 11 + i);
+    }
+    give_up(&c, &reply);
+    check_keys(&c, 1, rows_per_key);
+    cluster_deinit(&c);
+}
+
+TEST(a_sparse_string_stays_if_all_its_pages_are_readable)
+{
+    struct cluster c;
+    struct engine_ops ops;
+    SCOPED_BUF reply = {0};
+    start(&c, 1);
+    flush_all(&c);
+    corrupt(&c, 0, KEYS_META, 5, 6);
+    widen_damage(&c, 0, &ops);
+    client_check(client_open(&c, 0), "SETBIT {a}bits 1000000 1", ":0\r\n");
+    flush_all(&c);
+    give_up(&c, &reply);
+    client_check(client_open(&c, 0), "BITCOUNT {a}bits", ":1\r\n");
+    cluster_deinit(&c);
 }
 
 static uint64_t scan_without_end(struct engine *e, uint64_t *cursor, uint64_t rate,

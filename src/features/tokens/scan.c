@@ -204,20 +204,19 @@ static bool page_visit(void *ctx, struct bytes key, struct bytes value)
 }
 
 /* Loads the records whose replies will be dropped into the cache, and ends the page where they
- * become too large. */
-static bool page_fetch_records(struct page *p, const struct layers_pin *pin)
+ * become too large. The drop meets any read error again. */
+static void page_fetch_records(struct page *p, const struct layers_pin *pin)
 {
     SCOPED_BUF key = {0}, value = {0};
     struct reader r = reader_of(buf_bytes(&p->drops));
     for (size_t bytes = 0; reader_remaining(&r) && bytes < PAGE_DROP_BYTES; bytes += value.size) {
         token_record_key(reader_blob(&r), &key);
         buf_clear(&value);
-        if (layers_pin_fetch(pin, buf_bytes(&key), &value) == ENGINE_E_IO) return false;
+        (void)layers_pin_fetch(pin, buf_bytes(&key), &value);
     }
     size_t fetched = p->drops.size - reader_remaining(&r);
     if (reader_remaining(&r)) set_key(&p->from, reader_blob(&r));
     buf_truncate(&p->drops, fetched);
-    return true;
 }
 
 static bool page_read(void *ctx, const struct layers_pin *pin)
@@ -228,10 +227,12 @@ static bool page_read(void *ctx, const struct layers_pin *pin)
         p->from = (struct buf){0};
         p->skips = 0;
         if (bytes_compare(buf_bytes(&lo), buf_bytes(&p->end)) >= 0) break;
-        if (layers_pin_range(pin, buf_bytes(&lo), buf_bytes(&p->end), page_visit, p) == ENGINE_E_IO)
+        if (layers_pin_range_readable(pin, buf_bytes(&lo), buf_bytes(&p->end), page_visit, p) ==
+            ENGINE_E_IO)
             return false;
     }
-    return page_fetch_records(p, pin);
+    page_fetch_records(p, pin);
+    return true;
 }
 
 /* ---- passes ---- */
@@ -251,7 +252,10 @@ static void drop_replies(struct scan *s, const struct page *p)
         if (!p->erases && !tokens_are_near_limit(t, user_id)) continue;
         if (token_is_locked(&g->locks, index)) continue;
         struct leader_write w = {drop_reply, &index, .block = true};
-        if (!replica_may_write(g, true) || replica_write(g, &w, NULL) != SHARD_DONE) return;
+        if (!replica_may_write(g, true)) return;
+        enum shard_result result = replica_write(g, &w, NULL);
+        if (result == SHARD_FAILED && g->leading) continue; /* the record is unreadable */
+        if (result != SHARD_DONE) return;
         t->replies_dropped += view_wrote(&g->node->view);
         s->has_dropped = true;
     }

@@ -10,6 +10,14 @@
  * A *pass* visits all these ranges in key order, one exchange at a time. Each exchange may use
  * another replica. A range that none of them can read is *lost*, and later passes try it again.
  *
+ * Holes and unreadable ranges are *lasting* if some of them are lost, or if the repair has made no
+ * progress for 10 s. They then become the damage of the layers, and tasks work around them
+ * (lost_keys.h). Lost keys end in one of two ways:
+ *
+ * - The backup supplies them. An unreadable range is *patched* in place (shard/range_diff.h), and
+ *   the removal of its file leaves no hole.
+ * - An operator gives them up, after the leader has *gathered* every row that a replica can read.
+ *
  * INV-REPAIR-1: a row is deleted or overwritten only by the flush that stores its replacement, and
  * a damaged file is removed only after another copy of its unreadable keys has been read.
  *
@@ -45,6 +53,8 @@ void repair_on_read_error(struct group *g);
 /* Sets the node's unreadable keys. Returns true once other copies of all those in the replica's
  * slots have been read. */
 bool repair_check_copies(struct group *g, const struct range_set *unreadable);
+/* Removes from `unreadable` the replica's keys that no longer depend on the damaged files. */
+void repair_remove_patched(const struct group *g, struct range_set *unreadable);
 
 /* Returns the lost ranges as of the last pass, or NULL if there are none. They are borrowed until
  * the next event. */
@@ -54,12 +64,12 @@ bool repair_lacks_only_lost(const struct group *g);
 /* Returns true if `lacks` holds for one of the node's replicas with higher slots than `g`. It must
  * hold only for replicas that are being repaired. */
 bool repair_any_above(const struct group *g, bool (*lacks)(const struct group *));
-/* Returns the commit timestamp that a restore point must include to supply the lost keys. */
+/* Returns a commit timestamp after which no unreadable row was written. A restore point must
+ * include it to supply the lost keys. The replica must have holes or unreadable ranges. */
 uint64_t repair_lost_ts(const struct group *g);
-/* Prepares to give up the lost ranges, and must be repeated until it returns true. By then every
- * reachable replica has been asked for them, and point reads find the rows of the replica's other
- * unreadable ranges. Adds the keys that the replica cannot scan to `lacking`. */
-bool repair_prepare_loss(struct group *g, struct range_set *lacking);
+/* Prepares to give up the lost ranges, and must be repeated until it returns true. By then point
+ * reads find every row that any replica can read. */
+bool repair_prepare_loss(struct group *g);
 /* Fills `out` if the replica is fetching rows. */
 void repair_describe(const struct group *g, struct wire_transfer *out);
 

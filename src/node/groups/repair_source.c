@@ -134,6 +134,7 @@ static void limit_range(struct answer *a, const struct range_set *unreadable)
     struct bytes hi = be16_get(range->hi.data) < slot_hi ? range->hi : bytes_of(end, 2);
     range_set_add_all(&lacking, layers_holes(s->layers));
     if (unreadable) range_set_add_all(&lacking, unreadable);
+    if (a->m.wait_ms == DIFF_SKIP_DAMAGE) range_set_remove_all(&lacking, layers_damage(s->layers));
     if (range_set_overlaps(&lacking, (struct engine_range){range->lo, hi})) {
         struct engine_range first = range_set_at(&lacking, range_set_find(&lacking, range->lo));
         hi = first.lo;
@@ -179,7 +180,8 @@ void repair_source_answer(struct node *n, uint16_t to, struct group *g,
         refuse(n, to, request, lacks_start ? DIFF_UNREADABLE : DIFF_BUSY, buf_bytes(&a->next));
         return answer_free(a);
     }
-    a->rows = layers_rows_new(g->shard->layers);
+    a->rows = request->wait_ms == DIFF_SKIP_DAMAGE ? layers_rows_new_readable(g->shard->layers)
+                                                   : layers_rows_new(g->shard->layers);
     n->replicas.repair_answers++;
     replica_read(g, answer_run, answer_done, a);
 }

@@ -33,11 +33,12 @@ struct scrub {
     enum { INTACT, SALVAGING, SALVAGED } state;
     struct range_set unreadable; /* the result of the last complete salvage */
     uint64_t salvage_at, salvage_pause, logged_at;
+    bool is_requested;             /* see scrub_awaits_salvage */
     uint64_t check_at, restart_at; /* restart_at is 0 while a replica lacks another copy */
     /* arguments and results of the running pool work */
     uint64_t cursor, size, rate;
     struct engine_damage damage;
-    struct range_set found;
+    struct range_set found; /* by a salvage, or the keys that a removal makes holes */
     int result;
 };
 
@@ -77,6 +78,12 @@ void scrub_salvage_again(struct node *n)
 {
     n->storage.scrub->salvage_at = n->now;
     n->storage.scrub->salvage_pause = SALVAGE_PAUSE;
+    n->storage.scrub->is_requested = true;
+}
+
+bool scrub_awaits_salvage(const struct node *n)
+{
+    return n->storage.scrub->is_requested && n->storage.scrub->state != INTACT;
 }
 
 static void start(struct scrub *s, void (*run)(void *ctx), void (*done)(void *ctx))
@@ -161,7 +168,7 @@ static void salvage_done(void *ctx)
         n->storage.restart_requested = true;
         return;
     }
-    s->has_unlocated_damage = false;
+    s->has_unlocated_damage = s->is_requested = false;
     s->salvage_at = n->now + s->salvage_pause;
     s->salvage_pause = u64_min(2 * s->salvage_pause, PAUSE_MAX);
     if (s->result && s->result != -ENOENT) {
@@ -183,7 +190,7 @@ static void salvage_done(void *ctx)
 static void repair_run(void *ctx)
 {
     struct scrub *s = ctx;
-    s->result = shard_repair(s->node->config.engine, &s->unreadable);
+    s->result = shard_repair(s->node->config.engine, &s->found);
 }
 
 static void repair_done(void *ctx)
@@ -191,6 +198,7 @@ static void repair_done(void *ctx)
     struct scrub *s = ctx;
     struct node *n = s->node;
     finish(s);
+    range_set_deinit(&s->found);
     if (s->result) {
         s->state = SALVAGING;
         return node_log(n, LOG_LEVEL_ERROR,
@@ -202,6 +210,14 @@ static void repair_done(void *ctx)
                    "this node is restarting to reopen its storage engine without the damaged "
                    "files; it then fetches the unreadable keys from other replicas");
     n->storage.restart_requested = true;
+}
+
+static void repair_start(struct scrub *s)
+{
+    range_set_add_all(&s->found, &s->unreadable);
+    for (uint32_t i = 0; i < s->node->group_count; i++)
+        repair_remove_patched(s->node->group[i], &s->found);
+    start(s, repair_run, repair_done);
 }
 
 /* Returns when the last of the absent voters left, or 0 if none is absent. */
@@ -254,7 +270,7 @@ void scrub_tick(struct node *n)
         return;
     if (e->ops->suspects_damage && e->ops->suspects_damage(e)) node_scrub(n);
     if (s->state == SALVAGED && node_every(n, &s->check_at, CHECK_EVERY) && may_repair(s))
-        return start(s, repair_run, repair_done);
+        return repair_start(s);
     if (s->state == SALVAGED && !s->restart_at && node_due(n, s->salvage_at)) s->state = SALVAGING;
     if (s->state == SALVAGING && node_due(n, s->salvage_at)) {
         start(s, salvage_run, salvage_done);

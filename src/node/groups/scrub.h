@@ -14,5 +14,7 @@ bool scrub_has_unlocated_damage(const struct node *n);
 /* Locates the unreadable keys again at once, or shortly after a salvage that is running. Call it
  * when some of them may have been deleted. */
 void scrub_salvage_again(struct node *n);
+/* Returns true from such a call until the next salvage ends. */
+bool scrub_awaits_salvage(const struct node *n);
 
 #endif

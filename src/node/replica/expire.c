@@ -44,6 +44,16 @@ void expiry_free(struct node *n)
 
 /* ---- deleting ---- */
 
+/* A row that was unreadable while its database was flushed may return with the repair. */
+static void delete_if_stale(struct view *v, struct bytes row, struct keys_expiry_target due)
+{
+    struct object o;
+    if (row.data[2] != KEYS_DB_EXPIRY || v->missed || view_has_written(v, row)) return;
+    if (object_get_stored(v, due.db, due.key, &o) == OBJECT_OK &&
+        (o.type == OBJECT_NONE || (uint64_t)o.expire_ms != be64_get(row.data + 3)))
+        view_del(v, row);
+}
+
 /* Reading an expired key or token deletes it (redis/encoding/object.h). This is a sweep_fn. */
 static bool delete_due(void *ctx, struct view *v, struct bytes row)
 {
@@ -56,7 +66,10 @@ static bool delete_due(void *ctx, struct view *v, struct bytes row)
     case KEYS_STAGED: staged_string_expire(v, row); break;
     case KEYS_OLD_TOKEN_EXPIRY:
     case KEYS_TOKEN_EXPIRY: token_expire(v, row); break;
-    default: (void)object_get(v, due.key, &o); break;
+    default:
+        (void)object_get(v, due.key, &o);
+        delete_if_stale(v, row, due);
+        break;
     }
     return false;
 }
@@ -139,7 +152,10 @@ static void prefetch_done(void *ctx, enum read_result result)
     struct group *g = x->reading;
     sweep_prefetch_free(x->prefetch);
     x->reading = NULL;
-    if (result == READ_FAILED) pause_for(g, RETRY_MS);
+    if (result == READ_FAILED && g->shard && layers_damage(g->shard->layers)->count)
+        g->expiry.prefetches = PREFETCHES_MAX; /* only a step can pass over the row */
+    else if (result == READ_FAILED)
+        pause_for(g, RETRY_MS);
     group_expire(g);
 }
 

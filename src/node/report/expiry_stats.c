@@ -82,7 +82,7 @@ static void read_shares(void *ctx)
         keys_kind(&lo, share.slot, kind);
         keys_kind(&hi, share.slot, kind + 1);
         /* A read error only makes the sample smaller. The scrub finds the damage. */
-        (void)layers_pin_range(s->pin, buf_bytes(&lo), buf_bytes(&hi), count_key, s);
+        (void)layers_pin_range_readable(s->pin, buf_bytes(&lo), buf_bytes(&hi), count_key, s);
     }
 }
 

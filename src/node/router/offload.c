@@ -191,8 +191,14 @@ static enum view_result source_range(void *ctx, struct bytes lo, struct bytes hi
 
 static enum engine_result read_row(struct offload *a, struct bytes key, struct bytes *value)
 {
-    if (!is_search(a->r->command))
-        return layers_pin_get(a->state, &a->scan, buf_bytes(&a->lo), buf_bytes(&a->hi), key, value);
+    if (!is_search(a->r->command)) {
+        enum engine_result r =
+            layers_pin_get(a->state, &a->scan, buf_bytes(&a->lo), buf_bytes(&a->hi), key, value);
+        if (r != ENGINE_E_IO) return r;
+        /* The iterator may have failed on the next row, or in a range that cannot be scanned. */
+        layers_pin_scan_end(a->state, a->scan);
+        a->scan = NULL;
+    }
     enum engine_result r = layers_pin_fetch(a->state, key, &a->row);
     *value = buf_bytes(&a->row);
     return r;

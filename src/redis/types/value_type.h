@@ -83,6 +83,8 @@ struct value_type {
      * (features/feeds/redo.h), but without the deletion and the expiry. */
     uint64_t (*put_commands)(struct view *v, const struct object *o, uint64_t from,
                              size_t bytes_max, struct buf *log);
+    /* The rows' names are big-endian numbers of 4 bytes. Returns a number above all of them. */
+    uint64_t (*rows_end)(struct view *v, const struct object *o);
 };
 /* A build without the extension keeps its values, and refuses to read them (VIEW_UNKNOWN_TYPE). */
 EXTENSION_LIST(value_types, struct value_type);

@@ -147,6 +147,11 @@ static int faulty_engine_salvage(struct engine *e, struct range_set *unreadable)
     return faulty_engine_of(e)->inner->ops->salvage(faulty_engine_of(e)->inner, unreadable);
 }
 
+static uint64_t faulty_engine_damage_epoch(struct engine *e)
+{
+    return faulty_engine_of(e)->inner->ops->damage_epoch(faulty_engine_of(e)->inner);
+}
+
 static struct engine_iter *faulty_engine_salvaged_keys_new(struct engine *e,
                                                            struct engine_range range)
 {
@@ -219,6 +224,7 @@ static const struct engine_ops faulty_engine_ops = {
     .erase = faulty_engine_erase,
     .scrub = faulty_engine_scrub,
     .salvage = faulty_engine_salvage,
+    .damage_epoch = faulty_engine_damage_epoch,
     .salvaged_keys_new = faulty_engine_salvaged_keys_new,
     .repair = faulty_engine_repair,
 };
