@@ -20,6 +20,9 @@
 #include <unistd.h>
 
 #define PATIENCE_MS 60000 /* without progress */
+#define POINT_WAIT_MS                                                                              \
+    3000              /* then the slots' own log is used, if it is ahead of the restore point */
+#define REPLAYS_MAX 5 /* in a row, that writes make useless */
 #define TIMEOUT_MS  5000
 #define POLL_US     100000
 #define CACHE_BYTES (8u << 20)
@@ -38,6 +41,8 @@ struct repair {
     struct keyring *keyring;
     struct engine *engine; /* NULL before the first replay. */
     int64_t point_ms;
+    uint64_t rows_ts; /* The commit timestamp of the scratch engine's state. */
+    uint32_t replays; /* Since the last answer. */
     struct progress_bar bar;
     uint64_t bytes, progress_ms;
 };
@@ -75,11 +80,19 @@ static int replay(struct repair *r, const struct catalog *catalog)
         &(struct engine_rocks_options){r->dir.path, CACHE_BYTES, r->keyring, .small_reserve = true},
         result.error, sizeof result.error);
     if (!r->engine) return cli_fail("%s", result.error);
+    bool slots[SLOT_COUNT] = {};
+    for (uint32_t i = 0; i < r->slots.count; i++)
+        for (uint16_t slot = be16_get(r->slots.item[i].lo.data);
+             slot < be16_get(r->slots.item[i].hi.data) && slot < SLOT_COUNT; slot++)
+            slots[slot] = true;
+    bool is_beyond = r->rows_ts > commit_ts_last(r->point_ms);
     progress_begin(&r->bar, stderr, "reading");
     bool good = replay_run(&(struct replay_options){.catalog = catalog,
                                                     .to_ms = r->point_ms,
                                                     .engine = r->engine,
                                                     .is_raw = true,
+                                                    .slots = slots,
+                                                    .slots_to_ts = is_beyond ? r->rows_ts : 0,
                                                     .keep = keep_row,
                                                     .progress = show_replay,
                                                     .ctx = r},
@@ -88,23 +101,57 @@ static int replay(struct repair *r, const struct catalog *catalog)
     return good ? EXIT_DONE : cli_fail("%s", result.error);
 }
 
-/* Waits for a restore point that includes the commit timestamp `ts`, and replays it. */
-static int load_rows(struct repair *r, uint64_t ts)
+static bool log_reaches(const struct repair *r, const struct catalog *catalog,
+                        const struct range_set *slots, uint64_t ts)
+{
+    struct catalog_span span;
+    for (uint16_t slot = be16_get(slots->item->lo.data);
+         slot < be16_get(slots->item->hi.data) && slot < SLOT_COUNT; slot = span.slot_hi) {
+        span = catalog_span_at(catalog, slot);
+        if (span.shipped_ts < ts || span.since_ts > commit_ts_last(r->point_ms)) return false;
+    }
+    return true;
+}
+
+/* A group without a leader holds the restore point back, although the backup has its whole log.
+ * Returns true, and selects only the request's slots, if their log has what the node needs. */
+static bool select_own_log(struct repair *r, const struct catalog *catalog,
+                           const struct diff_message *m)
+{
+    struct range_set slots = {0};
+    range_set_add(&slots, m->request.range);
+    range_set_round_to_slots(&slots);
+    bool reaches = slots.count && log_reaches(r, catalog, &slots, m->position);
+    if (reaches) {
+        range_set_deinit(&r->slots);
+        range_set_add_all(&r->slots, &slots);
+        r->rows_ts = m->position;
+    }
+    range_set_deinit(&slots);
+    return reaches;
+}
+
+/* Waits for a restore point that includes the request's commit timestamp, and replays it. */
+static int load_rows(struct repair *r, const struct diff_message *m)
 {
     char has[DATE_SIZE], needs[DATE_SIZE];
+    uint64_t ts = m->position;
     for (uint64_t began_ms = clock_ms();; sleep(1)) {
         struct backup_source source;
         int status = backup_source_open("repair", &r->args, &source);
         if (status == EXIT_DONE)
             status = backup_restore_point("repair", source.catalog, NULL, &r->point_ms);
-        bool is_new_enough = commit_ts_last(r->point_ms) >= ts;
+        r->rows_ts = commit_ts_last(r->point_ms);
+        bool is_new_enough =
+            r->rows_ts >= ts || (status == EXIT_DONE && clock_ms() > began_ms + POINT_WAIT_MS &&
+                                 select_own_log(r, source.catalog, m));
         if (status == EXIT_DONE && is_new_enough) status = replay(r, source.catalog);
         backup_source_close(&source);
         if (status != EXIT_DONE || is_new_enough) return status;
         if (clock_ms() > began_ms + PATIENCE_MS)
             return cli_fail("the newest restore point is %s, but the lost keys may have changed "
                             "until %s; make the backup work again, or give the keys up with "
-                            "--accept-loss",
+                            "--accept-loss. If group 0 has no leader, run `synod recover`",
                             date_format(r->point_ms, DATE_EXACT, has),
                             date_format(commit_ts_ms(ts), DATE_EXACT, needs));
     }
@@ -115,7 +162,7 @@ static bool has_rows_for(const struct repair *r, const struct diff_message *m)
     struct range_set lacking = {0};
     range_set_add(&lacking, m->request.range);
     range_set_remove_all(&lacking, &r->slots);
-    bool has_rows = r->engine && !lacking.count && commit_ts_last(r->point_ms) >= m->position;
+    bool has_rows = r->engine && !lacking.count && r->rows_ts >= m->position;
     range_set_deinit(&lacking);
     return has_rows;
 }
@@ -135,7 +182,7 @@ static bool put_answer(struct repair *r, const struct diff_message *m, struct bu
     diff_message_encode(&(struct diff_message){DIFF_ANSWER,
                                                m->group,
                                                {.seed = m->request.seed},
-                                               commit_ts_last(r->point_ms),
+                                               r->rows_ts,
                                                .answer = buf_bytes(&answer)},
                         out);
     return is_read;
@@ -148,11 +195,16 @@ static int on_request(struct repair *r, const struct client_reply *reply, struct
     if (!diff_message_decode(reply->items[1].text, &m))
         return cli_fail("the node's request is malformed; use the same release as the cluster");
     int status = EXIT_DONE;
-    if (!has_rows_for(r, &m)) {
+    bool has_rows = has_rows_for(r, &m);
+    r->replays = has_rows ? 0 : r->replays + 1;
+    if (r->replays > REPLAYS_MAX) {
+        status = cli_fail("writes to the slots of the lost keys outdate each restore point before "
+                          "it has been read; pause those writes, and run this command again");
+    } else if (!has_rows) {
         (void)range_set_decode(&r->slots, reply->items[2].text);
         range_set_add(&r->slots, m.request.range);
         range_set_round_to_slots(&r->slots);
-        status = load_rows(r, m.position);
+        status = load_rows(r, &m);
     } else if (!put_answer(r, &m, answer)) {
         status = cli_fail("cannot read the scratch copy of the backup; set TMPDIR to a directory "
                           "on a healthy disk");

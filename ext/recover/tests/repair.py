@@ -4,6 +4,7 @@ tests/node/test_repair.c has the cases that need no real files.
 
 Usage: repair.py SYNOD
 """
+import binascii
 import os
 import pathlib
 import random
@@ -22,9 +23,9 @@ def value(i):
     return random.Random(i).randbytes(VALUE_BYTES)
 
 
-def loaded(env, nodes=3, backup=False, indexed=False):
+def loaded(env, nodes=3, backup=False, indexed=False, groups=1):
     """Returns a stopped cluster whose keys are all in the engine's files."""
-    c = env.cluster(nodes=nodes, groups=1, log_mib=8)
+    c = env.cluster(nodes=nodes, groups=groups, log_mib=8)
     for n in c.nodes if backup else []:
         n.extra = ["--backup-target", f"{env.dir}/backup", "--backup-point-interval-ms", "200"]
     c.up(seconds=60)
@@ -125,6 +126,39 @@ def a_single_node_gets_its_unreadable_keys_from_the_backup(env, advice):
     fill_from_backup(env, advice, 1)
 
 
+def restore_one_group(env, group):
+    """A group's records, and the cluster map in group 0, share a block with its first key."""
+    c = loaded(env, backup=True, groups=2)
+    slots = {i: binascii.crc_hqx(b"k:%d" % i, 0) % 16384 for i in range(KEYS)}
+    first_key = min((i for i in slots if slots[i] // 8192 == group), key=slots.get)
+    other_key = next(i for i in slots if slots[i] // 4096 == (3, 0)[group])
+    for n in c.nodes:
+        flip(n, first_key)
+        n.start()
+    first = c.nodes[0]
+    at = ["--at", f"{first.host}:{first.port}"]
+    until(60, "the loss is reported", lambda: "synod repair --from" in run([env.synod, "doctor", *at]).stdout, pause=0.5)
+    expect(not first.status()["groups"][group]["leader"], "the group has a leader")
+    expect(c.execute("GET", f"k:{other_key}") == value(other_key) and c.execute("SET", f"{{k:{other_key}}}later", "kept") == b"OK")
+
+    run([env.synod, "repair", "--from", f"{env.dir}/backup", *at], check=True, timeout=200)
+    until(120, "all damage is repaired", lambda: is_repaired(c))
+    c.wait_ready()
+    until(60, "every key is readable", lambda: not unreadable(first))
+    expect(c.execute("GET", f"{{k:{other_key}}}later") == b"kept" and c.execute("DBSIZE") == KEYS + 1)
+    c.expect_equal_digests()
+
+
+@scenario(limit=300, backends=("epoll",), tag="slow", real_timers=True)
+def a_group_without_its_records_is_restored_while_the_other_serves(env):
+    restore_one_group(env, 1)
+
+
+@scenario(limit=300, backends=("epoll",), tag="slow", real_timers=True)
+def the_cluster_map_is_restored_while_the_other_group_serves(env):
+    restore_one_group(env, 0)
+
+
 def give_up(env, advice, nodes):
     indexed = has_extension("search")
     c = loaded(env, nodes, indexed=indexed)
@@ -161,6 +195,23 @@ def a_single_node_without_a_backup_gives_up_exactly_its_unreadable_keys(env, adv
 @remedy("keys-lost", tag="slow", real_timers=True)
 def three_replicas_without_a_backup_give_up_exactly_their_unreadable_keys(env, advice):
     give_up(env, advice, 3)
+
+
+@scenario(limit=300, backends=("epoll",), tag="slow", real_timers=True)
+def flushall_ends_the_loss_of_keys(env):
+    c = loaded(env, 1)
+    flip(first := c.nodes[0], 100)
+    first.start()
+    c.wait_ready()
+    until(60, "the key fails", lambda: "IOERR" in str(first.do("GET", "k:100")))
+    expect(c.execute("FLUSHALL") == b"OK" and c.execute("GET", "k:100") is None)
+    for i in range(3 * KEYS):  # more than the log keeps without a flush
+        expect(c.execute("SET", f"k:{i % KEYS}", value(i % KEYS)) == b"OK")
+    expect(not unreadable(first))
+    run([env.synod, "repair", "--accept-loss", "--yes", "--at", f"{first.host}:{first.port}"], check=True, timeout=200)
+    until(120, "all damage is repaired", lambda: is_repaired(c))
+    c.wait_ready()
+    expect(not unreadable(first) and c.execute("DBSIZE") == KEYS)
 
 
 @scenario(limit=300, backends=("epoll",), tag="slow", real_timers=True)

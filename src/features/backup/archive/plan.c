@@ -356,6 +356,18 @@ enum archive_result plan_open(const struct catalog *c, int64_t to_ms, uint64_t f
     return result;
 }
 
+void plan_extend(struct plan *p, const bool slots[ARCHIVE_SLOTS], uint64_t to_ts)
+{
+    p->to_ts = to_ts;
+    for (uint16_t lo = 0, hi; lo < ARCHIVE_SLOTS; lo = hi) {
+        for (hi = lo + 1; hi < ARCHIVE_SLOTS && slots[hi] == slots[lo];) hi++;
+        if (slots[lo]) continue;
+        uint32_t i, end;
+        spans_isolate(&p->spans, &(struct piece){.slot_lo = lo, .slot_hi = hi}, &i, &end);
+        for (; i < end; i++) p->spans.at[i].state.shipped_ts = to_ts;
+    }
+}
+
 uint64_t plan_bytes_estimate(const struct plan *p)
 {
     return p->bytes_estimate;

@@ -44,6 +44,9 @@ uint64_t plan_choose_full(const struct catalog *c, int64_t to_ms, uint64_t befor
  * the catalog afterwards. Sets *out to NULL on failure. */
 enum archive_result plan_open(const struct catalog *c, int64_t to_ms, uint64_t full,
                               struct plan **out, struct object_error *error);
+/* Makes a plan that has just been opened continue the log of some slots up to the commit timestamp
+ * `to_ts`, which may lie beyond the newest restore point. The other slots get no log. */
+void plan_extend(struct plan *p, const bool slots[ARCHIVE_SLOTS], uint64_t to_ts);
 void plan_free(struct plan *p); /* accepts NULL */
 
 /* Fills in the next step, which the caller passes to plan_step_deinit. ARCHIVE_END proves that the

@@ -491,6 +491,7 @@ static bool replay_plan(struct replay *r)
     step_queue_init(&queue, catalog_archive(r->options->catalog), batch_bytes_max(r) / 2);
     enum archive_result result =
         plan_open(r->options->catalog, r->options->to_ms, r->options->full, &plan, &error);
+    if (plan && r->options->slots_to_ts) plan_extend(plan, r->stores, r->options->slots_to_ts);
     if (result == ARCHIVE_OK && r->earlier) result = skip_earlier_steps(r, plan, &done, &error);
     while (!has_failed(r)) {
         while (result == ARCHIVE_OK && !step_queue_is_full(&queue) &&

@@ -77,6 +77,9 @@ struct replay_options {
     const struct initial_layout *layout;
     uint16_t node;
     const bool *slots; /* If not NULL, likewise selects single slots. It has SLOT_COUNT elements. */
+    /* If not 0, a raw replay continues the selected slots beyond the restore point, up to this
+     * commit timestamp. The result need not be a state that the cluster ever had. */
+    uint64_t slots_to_ts;
     size_t batch_bytes; /* The memory for sorting the log. 0 means REPLAY_BATCH_BYTES. */
     /* Optional. Rows for which it returns false are not stored. */
     bool (*keep)(void *ctx, struct bytes key);
