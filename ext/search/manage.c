@@ -5,6 +5,7 @@
 #include "ext/search/index_state.h"
 #include "shard/key_layout.h"
 #include "shard/lookahead.h"
+#include "redis/protocol/lost_keys_error.h"
 
 #define ERR_UNKNOWN_INDEX "Unknown index name"
 /* One purge asks the groups for the progress of at most this many altered indexes. */
@@ -155,6 +156,8 @@ static void create(struct view *v, const struct cmd_args *a, const struct schema
     if (!catalog_permits(v, a, s, CATALOG_WRITES, out) || !edit_begin(v, &edit)) return;
     if (edit_find(&edit, s->name)) {
         reply_error(out, "Index already exists");
+    } else if (v->lost_groups) {
+        reply_lost_keys(out, "build an index");
     } else if (catalog_permits_name(v, a, s->name, out)) {
         edit_add(&edit, s, (struct catalog_entry){.owner = owner});
         edit_store_grown(&edit, owner, out);
@@ -177,6 +180,7 @@ static void replace(struct view *v, struct index_state *old, const struct schema
 {
     struct scatter_parts groups = {0};
     struct edit edit;
+    if (v->lost_groups) return reply_lost_keys(out, "rebuild the index");
     bool locked = scatter_lock_catalog(v, &groups);
     scatter_parts_deinit(&groups);
     if (!locked || !index_state_read(v, old, STATE_PROGRESS, false) || !edit_begin(v, &edit))

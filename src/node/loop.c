@@ -20,6 +20,7 @@
 #include "node/replica/thrifty.h"
 #include "node/router/in_doubt.h"
 #include "node/frontend/relayed_reads.h"
+#include "node/groups/lost_keys.h"
 
 #define TIMERS_PER_ITERATION_MAX 256 /* bounds the work of one iteration */
 #define SCRATCH_BYTES_MAX        (4u << 20)
@@ -118,6 +119,7 @@ void node_on_timer(struct timer *a)
     snapshot_opens_tick(n);
     receipts_tick(n);
     scrub_tick(n);
+    lost_keys_tick(n);
     groups_flush_tick(n);
     groups_retention_tick(n);
     shadows_tick(n);

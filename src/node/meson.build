@@ -60,6 +60,7 @@ node_sources = files(
   'groups/flush.c',
   'groups/groups.c',
   'groups/inspect.c',
+  'groups/lost_keys.c',
   'groups/repair.c',
   'groups/repair_source.c',
   'groups/scrub.c',

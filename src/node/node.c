@@ -31,6 +31,7 @@
 #include "node/core/traffic.h"
 #include "node/frontend/relayed_reads.h"
 #include "node/report/report.h"
+#include "node/groups/lost_keys.h"
 
 #include <jansson.h>
 #include <stdarg.h>
@@ -531,6 +532,7 @@ void node_free(struct node *n)
     view_deinit(&n->view);
     script_deinit(n);
     scrub_free(n);
+    lost_keys_free(n);
     expiry_free(n);
     access_table_deinit(n->replicas.key_uses);
     mem_free(n->replicas.key_uses);

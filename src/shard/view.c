@@ -108,6 +108,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->index_state_cache = NULL;
     v->index_cache = NULL;
     v->features = NULL;
+    v->lost_groups = NULL;
     v->follow = (struct view_follow){0};
     v->counts.hits = v->counts.keys_absent = v->counts.expired = 0;
     v->work_max = UINT64_MAX;

@@ -327,6 +327,9 @@ struct view {
     /* The cluster's rules for mapping keys to hash slots. NULL, the default, means no rules.
      * view_begin keeps this field. */
     const struct colocation *colocation;
+    /* The ids of the groups with keys that no replica can read (node/groups/lost_keys.h), or NULL
+     * if there are none. Only the event loop may look into the map. */
+    const struct map *lost_groups;
     uint16_t slot_lo, slot_hi; /* The hash slots [slot_lo, slot_hi) that the command may access. */
     struct view_leader leader;
     size_t effects_max;       /* Limit on the bytes of effects; SIZE_MAX after view_begin. */

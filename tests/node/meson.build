@@ -57,6 +57,7 @@ unit_files = [
   'test_outage.c',
   'test_overload.c',
   'test_pace.c',
+  'test_lost_keys.c',
   'test_partial.c',
   'test_pipeline_order.c',
   'test_prefetch.c',

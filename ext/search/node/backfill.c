@@ -29,7 +29,6 @@ struct backfill {
     struct search_index *index;
     enum { BACKFILL_WAITING, BACKFILL_READING, BACKFILL_READ } step;
     uint64_t position; /* the last write before step 1 */
-    uint64_t retry_at;
     uint64_t seed;
     struct map noted; /* by the hash of the key */
 
@@ -191,11 +190,10 @@ static void on_read(void *ctx, enum read_result result)
     b->step = BACKFILL_READ;
     if (!s) return backfill_free(b);
     if (result == READ_DONE) return;
-    struct search_index *x = b->index;
+    /* The backfill may have met a lost key, which must not hold up the index's queue. */
+    bool tries_queue = b->page.prefers_backfill && b->index->queue_bytes;
+    if (result == READ_FAILED && !tries_queue) b->index->retry_at = s->group->node->now + RETRY_NS;
     discard(s);
-    if (result == READ_STALE) return;
-    begin(s, x);
-    s->backfill->retry_at = s->group->node->now + RETRY_NS;
 }
 
 /* ---- step 3 ---- */
@@ -243,15 +241,19 @@ static bool goes_before(const struct search_group *s, const struct search_index 
     return x->owner - s->next_owner < y->owner - s->next_owner;
 }
 
-/* Returns false if no index has work. */
+/* Begins a page, unless all indexes with work wait for a retry. Returns false if none has work. */
 static bool begin_next(struct search_group *s)
 {
     struct search_index *next = NULL;
+    bool has_work = false;
     for (uint32_t i = 0; i < s->count; i++) {
         struct search_index *x = &s->index[i];
-        if (x->unfinished && (!next || goes_before(s, x, next))) next = x;
+        has_work |= x->unfinished;
+        if (x->unfinished && node_due(s->group->node, x->retry_at) &&
+            (!next || goes_before(s, x, next)))
+            next = x;
     }
-    if (!next) return false;
+    if (!next) return has_work;
     next->last_turn = ++s->turns;
     s->next_owner = next->owner + 1;
     begin(s, next);
@@ -283,8 +285,8 @@ static bool step(struct search_group *s)
     if (!search_group_of(g)) return true; /* a read error has ended the term */
     if (!s->backfill && !begin_next(s)) return list_remove(&s->busy), finished;
     struct backfill *b = s->backfill;
-    if (b->step == BACKFILL_WAITING && b->totals->reads < READS_MAX &&
-        g->shard->applied >= b->position && node_due(g->node, b->retry_at)) {
+    if (b && b->step == BACKFILL_WAITING && b->totals->reads < READS_MAX &&
+        g->shard->applied >= b->position) {
         b->step = BACKFILL_READING;
         b->totals->reads++;
         replica_read(g, read_page, on_read, b);

@@ -27,6 +27,7 @@ struct search_index {
     bool delays_split;               /* at the latest attempt, its queue was not empty */
     uint32_t owner;                  /* as in struct catalog_entry */
     uint64_t last_turn;              /* search_group.turns when its latest page began */
+    uint64_t retry_at;               /* after a page that could not be read */
     struct buf anchors;              /* for usage.c */
     uint64_t row_bytes, queue_bytes; /* the sums over the anchors that are known so far */
 };

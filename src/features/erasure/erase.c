@@ -15,6 +15,7 @@
 #include "redis/index/catalog.h"
 #include "ring/slot.h"
 #include "shard/effects.h"
+#include "redis/protocol/lost_keys_error.h"
 
 #define ERR_BAD "ERR malformed request of an erasure from another node; this is a bug in synod"
 
@@ -497,6 +498,7 @@ static void cmd_erase(struct view *v, const struct cmd_args *a, struct reply *ou
     struct map_change c;
     if (a->count > 3 || (a->count == 3 && !bytes_equal_nocase(a->v[2], "feeds")))
         return reply_error(out, "ERR syntax: SYNOD ERASE [FEEDS]");
+    if (v->lost_groups) return reply_lost_keys(out, "erase deleted data");
     if (!map_change_begin(&c, v, out)) return;
     store_request(&c, a->count == 3 ? ERASURE_WITH_FEEDS : ERASURE_BY_OPERATOR);
     reply_i64(out, c.settings.erasure.requested_ms);

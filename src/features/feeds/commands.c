@@ -18,6 +18,7 @@
 #include "redis/internal/participant.h"
 #include "redis/internal/cluster_map_rows.h"
 #include "redis/command/follow.h"
+#include "redis/protocol/lost_keys_error.h"
 
 #define SCAN_KEYS_MAX  1000         /* visited by one FEED-SCAN */
 #define SCAN_BYTES_MAX (256u << 10) /* of its events */
@@ -88,6 +89,7 @@ static void feed_create(struct view *v, const struct cmd_args *a, struct reply *
                            "a feed with this name is still being dropped; nothing "
                            "was changed, check `synod status` and repeat the command");
     if (old) return reply_in_progress(&e, old->id);
+    if (feed.snapshot && v->lost_groups) return reply_lost_keys(out, "scan the data for a feed");
     feed.id = e.map.settings.epoch + 1;
     feed.created_ms = v->now_ms;
     e.catalog.feed[e.catalog.count++] = feed;

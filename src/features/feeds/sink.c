@@ -8,6 +8,8 @@
 
 #define ERR_BAD_BATCH "ERR malformed feed events from another node; this is a bug in synod"
 
+#define STALLED_AFTER_MS 5000 /* without a marker, while some keys are lost */
+
 struct range {
     uint16_t end;
     struct feed_position appended;
@@ -301,9 +303,12 @@ static void reply_number(struct reply *out, const char *name, int64_t number)
 static void reply_info(const struct view *v, const struct feed *feed, const struct feed_stream *f,
                        int64_t marker_ms, struct reply *out)
 {
+    int64_t heard_ms = marker_ms ? marker_ms : feed->created_ms;
+    bool is_stalled = v->lost_groups && feed_time_ms(v) > heard_ms + STALLED_AFTER_MS;
     const char *state = feed->state == FEED_DROPPING ? "dropping"
                         : !f->stream.exists          ? "creating"
                         : f->failed                  ? "overflowed"
+                        : is_stalled                 ? "stalled"
                                                      : "active";
     const char *snapshot = !feed->snapshot                           ? "none"
                            : snapshot_is_done(feed->scan, marker_ms) ? "done"

@@ -10,6 +10,7 @@
 #include "node/replica/disk_space.h"
 #include "node/router/in_doubt.h"
 #include "node/router/leader_receipts.h"
+#include "node/groups/lost_keys.h"
 
 static bool on_clock(struct node *n, struct bytes payload)
 {
@@ -34,12 +35,13 @@ static void on_state(struct node *n, struct peer *p, struct bytes payload)
     if (p->report.echo > p->state_valid_at && p->report.echo <= n->now)
         p->state_valid_at = p->report.echo;
     ring_on_peer_epoch(p, p->report.epoch);
-    if (p->report.complete) availability_forget(p);
+    if (p->report.complete) availability_forget(p), lost_keys_forget(n, p->id);
     while (reader_remaining(&r) && wire_get_state(&r, &s)) {
         availability_record(p, s.group, s.leads);
         if (s.claim.slot_hi) groups_note_slot_claim(n, s.group, s.claim);
         struct group *g = group_find(n, s.group);
         if (!g) continue;
+        lost_keys_on_report(n, p->id, g->id, s.lacks_only_lost);
         if (s.leads) load_report_on_state(n, p->id, &s);
         if (s.leads) group_note_ballot(g, s.ballot, s.applied);
         if (s.leads) group_note_leader_claim(g, p->id);

@@ -279,7 +279,7 @@ static void hand_over_to_target(struct group *g)
     for (int i = 0; i < g->config.count; i++) {
         const struct paxos_member *m = &g->config.member[i];
         if (m->replica == g->replica || m->role != PAXOS_VOTER || !is_target(g, m->node) ||
-            !caught_up(g, m) || !has_all_data(g, m, true))
+            !caught_up(g, m) || !has_all_data(g, m, false))
             continue;
         int zone = zone_preference(&g->node->ring.zones, node_row(g->node, m->node));
         if (zone > best_zone) {
@@ -413,6 +413,29 @@ static void run_split(void *ctx, struct view *v)
     view_split(v, g->row.split_id, g->row.split_at);
 }
 
+static bool stop_at_row(void *, struct bytes, struct bytes)
+{
+    return false;
+}
+
+/* A leader begins its term with the transactions and the catalogs in its group's first slot. If
+ * that place is unreadable, the split would leave all upper slots without a leader. */
+static bool child_could_lead(struct group *g)
+{
+    const uint8_t kinds[] = {KEYS_TXN, KEYS_FEED_CATALOG, KEYS_INDEX_CATALOG};
+    SCOPED_BUF lo = {0}, hi = {0};
+    bool is_readable = true;
+    for (size_t i = 0; i < sizeof kinds && is_readable; i++) {
+        keys_kind(&lo, g->row.split_at, kinds[i]), keys_kind(&hi, g->row.split_at, kinds[i] + 1);
+        struct engine_range range = {buf_bytes(&lo), buf_bytes(&hi)};
+        if (range_set_overlaps(layers_damage(g->shard->layers), range)) return false;
+        is_readable = layers_range(g->shard->layers, range.lo, range.hi, false, true, stop_at_row,
+                                   NULL) != ENGINE_E_IO;
+    }
+    if (!is_readable) (void)rebuild_on_read_error(g);
+    return is_readable;
+}
+
 /* A split waits until the group has no prepared or decided transaction, because transaction records
  * refer to groups by id (docs/internals/two-phase-commit.md). */
 static void reconcile_split(struct group *g)
@@ -423,7 +446,9 @@ static void reconcile_split(struct group *g)
     /* the map gives the new group the members that it has recorded for this one */
     if (g->row.config_position < g->config_id.position) return;
     /* The drain pauses transactions, so it must not begin while a feature delays the split. */
-    if (g->reconcile.reshape_position || !leader_hooks_before_split(g, g->row.split_at)) return;
+    if (g->reconcile.reshape_position || !child_could_lead(g) ||
+        !leader_hooks_before_split(g, g->row.split_at))
+        return;
     reconcile_drain_and_propose(g, run_split);
 }
 

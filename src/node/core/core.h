@@ -323,6 +323,7 @@ static inline void node_prepare_view(const struct node *n, uint32_t user_id, str
     v->cluster_version = node_cluster_version(n);
     v->group_effects_max = n->replicas.effects_max;
     v->colocation = &n->identity.colocation;
+    v->lost_groups = n->replicas.lost_groups.count ? &n->replicas.lost_groups : NULL;
     v->containment = n->config.containment;
     v->objids.run_id_start = n->config.age.counters;
     v->databases = node_databases(n);

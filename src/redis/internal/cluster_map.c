@@ -11,6 +11,7 @@
 #include "redis/command/multi.h"
 #include "redis/command/idempotency.h"
 #include "redis/internal/cluster_map_rows.h"
+#include "redis/protocol/lost_keys_error.h"
 
 #include <string.h>
 
@@ -567,6 +568,8 @@ static void group_move(struct map_change *c, struct ring_group *g, const struct 
     int64_t from, to;
     if (!arg_i64(c, a, 4, &from) || !arg_i64(c, a, 5, &to) || !map_get_node(c, to, &n)) return;
     if (!map_check_group_idle(c, g)) return;
+    if (c->v->lost_groups && map_get(c->v->lost_groups, g->id))
+        return reply_lost_keys(c->out, "move a replica of the group");
     int at = from > 0 && from <= NODE_ID_MAX ? paxos_config_member(&g->config, (uint16_t)from) : -1;
     if (at < 0)
         return reply_errorf(c->out,
@@ -614,6 +617,8 @@ static void group_split(struct map_change *c, struct ring_group *g, const struct
     uint32_t id;
     if (a->count > 4 && !arg_i64(c, a, 4, &at)) return;
     if (!map_check_group_idle(c, g)) return;
+    if (c->v->lost_groups && map_get(c->v->lost_groups, g->id))
+        return reply_lost_keys(c->out, "split the group");
     if (at <= g->slot_lo || at >= g->slot_hi) {
         reply_errorf(c->out,
                      "ERR group %u has slots %u to %u; the split slot must be in that range and "

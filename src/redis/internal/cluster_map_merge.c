@@ -8,6 +8,7 @@
  *    It may cancel the merge with MAP OPEN until it has confirmed that seal in its own log.
  * 4. The left group's leader takes over the slots, and reports that with MAP MERGED. */
 #include "redis/internal/cluster_map_rows.h"
+#include "redis/protocol/lost_keys_error.h"
 
 struct neighbour {
     uint16_t slot;      /* find the group that starts at this slot */
@@ -79,6 +80,9 @@ void map_merge(struct view *v, const struct cmd_args *a, struct reply *out)
     }
     if (!map_check_group_idle(&c, &right.found) || !map_check_hold_is_known(&c, &right.found, a, 4))
         return;
+    if (v->lost_groups &&
+        (map_get(v->lost_groups, g.id) || map_get(v->lost_groups, right.found.id)))
+        return reply_lost_keys(out, "merge the groups");
     right.found.hold = (struct ring_hold){0};
     g.merge_id = right.found.id;
     right.found.merging = true;

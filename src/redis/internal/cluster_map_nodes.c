@@ -3,6 +3,7 @@
 #include "redis/internal/cluster_map_rows.h"
 #include "base/mem.h"
 #include "ring/zones.h"
+#include "redis/protocol/lost_keys_error.h"
 
 /* The nodes that a command addresses, and the consequences of draining or removing them. */
 struct leaving {
@@ -19,6 +20,8 @@ struct leaving {
     /* if `danger` is set, a group that would have no live majority without the nodes */
     uint32_t endangered;
     bool danger;
+    const struct map *lost_groups; /* as in struct view */
+    bool holds_lost;               /* an addressed node has a replica of one of them */
 };
 
 #define STATE(name) (1u << RING_NODE_##name)
@@ -54,6 +57,7 @@ static void leaving_group(void *ctx, const struct ring_group *g)
         alive += node_set_has(l->alive, m->node);
     }
     l->replica_count += held;
+    l->holds_lost |= held && l->lost_groups && map_get(l->lost_groups, g->id);
     /* A group of one or two voters needs the node, but that does not endanger a drain. */
     if (!held || alive > voters / 2 || (l->drains && alive + 1 >= voters) || l->danger) return;
     l->danger = true;
@@ -119,6 +123,7 @@ static void node_drain(struct map_change *c, struct leaving *l)
                            "`synod node remove %u`",
                            l->named.id, ring_node_state_name(l->named.state), l->named.id);
     }
+    if (l->holds_lost) return reply_lost_keys(c->out, "move the node's replicas");
     if (leaving_refused(c, l, "draining")) return;
     ADDRESSED_FOR_EACH(n, l)
     {
@@ -223,6 +228,7 @@ static void run_on_nodes(struct map_change *c, struct leaving *l, const struct c
     if (arg_is(a, 2, "remove") && !ring_node_is_live(&l->named) &&
         !map_visit(c->v, &(struct map_visitor){.node = note_live_lane, .ctx = l}))
         return;
+    l->lost_groups = c->v->lost_groups;
     if (!leaving_compute(c, l)) return;
     if (l->drains && a->count == 4)
         node_drain(c, l);

@@ -5,6 +5,7 @@
 #include "node/frontend/client_bus.h"
 #include "node/frontend/server_commands.h"
 #include "node/replica/log_hooks.h"
+#include "redis/protocol/lost_keys_error.h"
 
 #include <inttypes.h>
 #include <jansson.h>
@@ -16,7 +17,8 @@ static void put_info(struct node *n, uint8_t db, struct fields *out)
     fields_i64(out, "backup_enabled", s->state != BACKUP_OFF);
     fields_text(out, "backup_state", backup_state_name(n));
     fields_i64(out, "backup_known", backup_is_known(n));
-    fields_printf(out, "backup_cluster_id", "%016" PRIx64, s->cluster);
+    fields_printf(out, "backup_cluster_id", "%016" PRIx64,
+                  s->cluster || s->state == BACKUP_OFF ? s->cluster : n->ring.backup_id);
     fields_u64(out, "backup_coordinator", s->coordinator);
     fields_i64(out, "backup_last_point_ms", s->point_ms);
     fields_i64(out, "backup_last_point_age_seconds", backup_point_age_ms(n) / 1000);
@@ -119,6 +121,8 @@ static void create_backup(struct local_context *l)
 {
     if (backup_status(l->n)->state == BACKUP_OFF)
         reply_error(l->out, "ERR backup is off; start every node with --backup-target");
+    else if (l->n->replicas.lost_groups.count)
+        reply_lost_keys(l->out, "take a full backup");
     else
         reply_i64(l->out, backup_request_full(l->n));
 }

@@ -9,6 +9,8 @@
 #include "shard/effects.h"
 #include "shard/entry.h"
 #include "node/replica/disk_space.h"
+#include "node/groups/repair.h"
+#include "node/router/router.h"
 
 #include <stdlib.h>
 
@@ -304,6 +306,12 @@ struct feed_load {
     uint16_t slot, slot_hi;
     struct buf items;  /* an array of struct loaded_item */
     uint64_t retry_at; /* after a failure; 0 while the work runs */
+    /* The load passes over unreadable rows. All of those are older than `lost_ms`, so it has missed
+     * no event of a feed whose stream had a later marker. */
+    int64_t lost_ms; /* 0 if the group has no damage */
+    int64_t marker_ms[FEEDS_MAX];
+    uint64_t marker_feed[FEEDS_MAX];
+    uint32_t asking; /* the queue whose marker is being requested */
 };
 
 /* On any other row, the scan seeks to the next place where outbox rows may be. */
@@ -336,7 +344,7 @@ static bool load_run(void *ctx, const struct layers_pin *pin) /* on a pool threa
     keys_slot(&hi, l->slot_hi);
     while (result == ENGINE_FOUND && l->slot < l->slot_hi) {
         keys_kind(&lo, l->slot, KEYS_FEED_EVENT);
-        result = layers_pin_range(pin, buf_bytes(&lo), buf_bytes(&hi), load_row, l);
+        result = layers_pin_range_readable(pin, buf_bytes(&lo), buf_bytes(&hi), load_row, l);
     }
     if (l->items.size)
         qsort(l->items.data, l->items.size / sizeof(struct loaded_item), sizeof(struct loaded_item),
@@ -385,6 +393,57 @@ static void load_done(void *ctx, enum read_result result)
     load_free(o);
 }
 
+/* Returns true if the feed may have undelivered events among the unreadable rows. */
+static bool may_lack_events(const struct feed_queue *q)
+{
+    const struct feed_load *l = q->outbox->load;
+    const struct range_set *damage = layers_damage(q->outbox->group->shard->layers);
+    size_t i = (size_t)(q - q->outbox->queue);
+    if (!is_recording(q) || q->feed->created_ms > l->lost_ms ||
+        (l->marker_feed[i] == q->id && l->marker_ms[i] > l->lost_ms))
+        return false;
+    SCOPED_BUF lo = {0}, hi = {0};
+    for (const struct range_set_item *r = damage->item; r < damage->item + damage->count; r++) {
+        for (uint16_t slot = be16_get(r->lo.data); slot <= be16_get(r->hi.data); slot++) {
+            keys_kind(&lo, slot, KEYS_FEED_EVENT), keys_kind(&hi, slot, KEYS_FEED_EVENT + 1);
+            if (range_set_overlaps(damage, (struct engine_range){buf_bytes(&lo), buf_bytes(&hi)}))
+                return true;
+        }
+    }
+    return false;
+}
+
+static void on_feed_info(void *ctx, struct parsed_reply info)
+{
+    struct feed_outbox *o = ctx;
+    if (!feed_outbox_release(o)) return;
+    struct feed_load *l = o->load;
+    int64_t *marker_ms = &l->marker_ms[l->asking], before_ms = *marker_ms;
+    for (struct parsed_reply name, value;
+         reply_parse_next(&info, &name) && reply_parse_next(&info, &value);)
+        if (bytes_equal(name.bytes, BYTES("marker-time"))) *marker_ms = value.number;
+    l->retry_at = o->node->now + (*marker_ms > before_ms ? 0 : LOAD_RETRY_NS);
+    group_mark_active(o->group);
+}
+
+/* A stream that replaces the feed's meanwhile does no harm, because the feed is then dropped. */
+static void request_marker(struct feed_queue *q)
+{
+    struct feed_outbox *o = q->outbox;
+    struct feed_load *l = o->load;
+    SCOPED_BUF key = {0};
+    l->asking = (uint32_t)(q - o->queue);
+    if (l->marker_feed[l->asking] != q->id) l->marker_ms[l->asking] = 0;
+    l->marker_feed[l->asking] = q->id;
+    feed_stream_key(&key, q->feed->name);
+    o->references++;
+    (void)router_send_to_slot(o->node, node_slot(o->node, buf_bytes(&key)),
+                              &(struct router_command){"synod|feed-info",
+                                                       (struct bytes[]){buf_bytes(&key)}, 1,
+                                                       on_feed_info, o});
+}
+
+/* The relay waits for the repair if it could otherwise leave a gap in a stream. */
 static void load_start(struct feed_outbox *o)
 {
     const struct shard *s = o->group->shard;
@@ -394,6 +453,9 @@ static void load_start(struct feed_outbox *o)
     l->retry_at = 0;
     l->slot = s->slot_lo;
     l->slot_hi = s->slot_hi;
+    l->lost_ms = layers_damage(s->layers)->count ? commit_ts_ms(repair_lost_ts(o->group)) + 1 : 0;
+    for (struct feed_queue *q = o->queue; l->lost_ms && q < o->queue + FEEDS_MAX; q++)
+        if (may_lack_events(q)) return request_marker(q);
     o->references++;
     replica_read(o->group, load_run, load_done, o);
 }

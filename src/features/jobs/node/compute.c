@@ -254,8 +254,8 @@ static void read_piece(struct task_attempt *a)
         snapshot_read_batch(a->step.stream, &a->step.cursor, &options, NULL);
     a->step.all_read = result == SNAPSHOT_END;
     if (result == SNAPSHOT_E_IO)
-        step_fail(a,
-                  "the storage engine failed to read the snapshot; check the node's log and disk");
+        step_fail(a, "the storage engine failed to read the snapshot; run `synod doctor`, and "
+                     "`synod repair` if it reports lost keys");
     if (a->step.items.capacity > 4 * RECORD_PART_BYTES) buf_deinit(&a->step.items);
 }
 

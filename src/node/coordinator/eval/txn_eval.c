@@ -195,9 +195,14 @@ static void undo_command(struct transaction *t)
     t->view->random = t->eval.random;
 }
 
-/* The last attempt leaves time for the command's own error, which tells more than a timeout. */
+/* The last attempt leaves time for the command's own error, which tells more than a timeout. Data
+ * that is derived from lost keys will not be ready before their repair. */
 static void wait_for_derived_data(struct transaction *t, const struct view *v)
 {
+    if (v->lost_groups && t->node->now > t->began_at + NOT_READY_MARGIN)
+        return txn_eval_rejectf(t, FAILURE_TRYAGAIN,
+                                "%s. No replica can read some keys, so run `synod repair` first",
+                                (const char *)v->miss.locked.data);
     if (t->node->now + NOT_READY_MARGIN + 2 * node_txn_allowance(t->node) < transaction_deadline(t))
         return txn_eval_report(t, TXN_EVAL_RETRY);
     txn_eval_rejectf(t, FAILURE_TRYAGAIN, "%s", (const char *)v->miss.locked.data);

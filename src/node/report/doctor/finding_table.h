@@ -89,7 +89,7 @@
       "Check the node's log and disk.") \
     X(KEYS_LOST, TOLERANCE, OWN, \
       "Start any node that is down. Otherwise run `synod repair --from TARGET`, or without a " \
-      "backup `synod repair --accept-loss`. If their group has no leader, restore the cluster.") \
+      "backup `synod repair --accept-loss`. Until then, moves and full backups wait.") \
     X(ZONE_AT_RISK, TOLERANCE, VIEW, \
       "Run nodes in three zones, and run `synod set survive zone`.") \
     X(MOVES_STOPPED, TOLERANCE, VIEW, "Run `synod set moves-max 2`.") \
