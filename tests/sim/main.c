@@ -377,7 +377,8 @@ static void list_modes(struct settings *s, struct buf *help)
                "and a standby cluster), wide (like elastic, with 70 nodes or --nodes), lanes (all "
                "kinds, with several nodes on a machine), erasure (all kinds, with secrets that "
                "must leave the disks), failover (faults of one leader at a time), layout (like "
-               "elastic, with splits for load and space)");
+               "elastic, with splits for load and space), lost (like general, with keys that no "
+               "replica can read)");
     EXTENSION_FOR_EACH (sim_extensions, x) {
         *name++ = x->name;
         buf_printf(help, ", %s (like general, with short runs that all have %s)", x->name,

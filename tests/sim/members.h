@@ -271,6 +271,7 @@ struct sim {
     struct client_pool *pools; /* all client pools, linked by client_pool.next */
     struct progress *progress;
     struct full_disks *full_disks; /* may be NULL */
+    struct loss_episode *loss;     /* may be NULL */
     /* The optional client workloads of the simulation. Each pointer is NULL if this run's random
      * seed does not select that workload. */
     struct backup_workload *backup;
@@ -328,7 +329,8 @@ static inline bool sim_has(const struct sim *s, enum sim_feature feature)
  */
 static inline bool sim_omits_workloads(const struct sim *s)
 {
-    return s->options.mode == SIM_GENERAL || s->options.mode == SIM_EXTENSION;
+    return s->options.mode == SIM_GENERAL || s->options.mode == SIM_LOST ||
+           s->options.mode == SIM_EXTENSION;
 }
 #define SIM_GENERAL_DB 6
 /* Returns the database that a workload uses in place of `db`. An extension's commands may work

@@ -8,6 +8,7 @@
 #include "sim/checkers/readable_copy.h"
 #include "sim/checkers/serial_history.h"
 #include "sim/checkers/progress.h"
+#include "sim/faults/loss_episode.h"
 #include "sim/faults/wrong_clocks.h"
 #include "sim/members.h"
 #include "sim/regions.h"
@@ -74,7 +75,7 @@
 const char *const sim_mode_names[SIM_EXTENSION] = {
     "swarm",   "calm",    "crashes", "network", "disks",    "clocks",  "elastic", "batches",
     "reshape", "replace", "backup",  "follow",  "feed",     "general", "large",   "regions",
-    "standby", "wide",    "lanes",   "erasure", "failover", "layout"};
+    "standby", "wide",    "lanes",   "erasure", "failover", "layout",  "lost"};
 
 const char *sim_class_name(enum sim_class class)
 {
@@ -873,6 +874,7 @@ uint64_t sim_start(struct sim *s)
     regions_start(s);
     s->progress = progress_new(s);
     s->full_disks = full_disks_new(s);
+    s->loss = loss_episode_new(s);
     schedule_starts(s);
     world_after(s->w, sim_sample_ns(s), check_invariants, s);
     log_configuration(s);
@@ -902,6 +904,7 @@ void sim_free(struct sim *s)
     operator_free(s->operator);
     progress_free(s->progress);
     full_disks_free(s->full_disks);
+    loss_episode_free(s->loss);
     regions_free(s);
     s->result->hash = world_hash(s->w);
     world_free(s->w);
@@ -939,7 +942,8 @@ void sim_run(const struct sim_options *options, struct sim_result *result)
     if (s->growing) grow(s);
     run_for(s, fault_phase_ns);
     if (!s->stop) full_disks_run(s->full_disks);
-    if (!s->stop) sim_end_faults(s, true);
+    if (!s->stop) sim_end_faults(s, !s->loss);
+    if (!s->stop) loss_episode_run(s->loss);
     sim_finish(s);
     sim_free(s);
 }

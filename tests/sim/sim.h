@@ -79,6 +79,7 @@ enum sim_mode {
     /* like SIM_SWARM, but only one node has faults at a time (checkers/failover.h) */
     SIM_FAILOVER,
     SIM_LAYOUT, /* like SIM_ELASTIC, and always with SIM_WITH_LAYOUT */
+    SIM_LOST, /* like SIM_GENERAL, and then no replica can read some keys (faults/loss_episode.h) */
     /* like SIM_GENERAL, but every run is short and has the feature of sim_options.extension */
     SIM_EXTENSION,
 };
@@ -158,7 +159,7 @@ struct sim_options {
     X(full_disk_recoveries)                                                                        \
     /* counters of storage engine faults and repairs */                                            \
     X(store_error) X(store_fatal_errors) X(store_corruption) X(store_repairs)                      \
-    X(bad_blocks) X(ranges_filled)                                                                 \
+    X(bad_blocks) X(ranges_filled) X(lost_key_episodes) X(lost_key_backups)                        \
     /* runs in which the nodes' counters start near 2^16, 2^31 or 2^32, to test overflow */        \
     X(counters_16) X(counters_31) X(counters_32)                                                   \
     /* runs in which colocation rules cover the keys of some workloads */                          \

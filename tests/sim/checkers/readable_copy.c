@@ -2,6 +2,7 @@
 #include "node/groups/groups.h"
 #include "shard/key_layout.h"
 #include "shard/metadata.h"
+#include "sim/faults/loss_episode.h"
 #include "sim/members.h"
 
 struct disk {
@@ -63,7 +64,7 @@ void readable_copy_check(struct sim *s)
         member_limit_corruption(m);
         is_damaged |= m->store_corrupt;
     }
-    if (!is_damaged) return;
+    if (!is_damaged || loss_has_begun(s->loss)) return;
     range_set_add(&lacking, (struct engine_range){{0}, BYTES("\xff")});
     shard_clip_ranges(&lacking, 0, SLOT_COUNT);
     for (struct member *m = s->member; m < s->member + s->nodes; m++) {

@@ -1,5 +1,6 @@
 /* Checks G37: a key that has a readable copy on some disk never loses it. The faults that make rows
- * unreadable always leave one, so only synod itself could destroy the last. */
+ * unreadable always leave one, so only synod itself could destroy the last. After the damage of a
+ * loss episode, the final reads check this instead. */
 #ifndef SYNOD_TESTS_SIM_READABLE_COPY_H
 #define SYNOD_TESTS_SIM_READABLE_COPY_H
 

@@ -236,6 +236,7 @@ struct view *sequential_begin(struct sequential *m, uint8_t db, const struct cir
     view_open(m, v, db, at->now_ms);
     v->wall_ms = at->wall_ms;
     v->may_lag = at->may_lag;
+    circumstances_set_lost_keys(at, v);
     v->objids.run_id_start = at->run_id_start;
     v->random = at->random;
     v->eviction.full_dbs = at->full_dbs;
@@ -377,4 +378,10 @@ void sequential_free(struct sequential *m)
     remote_rows_free(m->pages);
     script_engine_free(m->scripts);
     mem_free(m);
+}
+
+void circumstances_set_lost_keys(const struct circumstances *at, struct view *v)
+{
+    static const struct map some_groups;
+    v->lost_groups = at->has_lost_keys ? &some_groups : NULL;
 }

@@ -15,8 +15,11 @@ struct circumstances {
     int64_t wall_ms;
     bool may_lag;
     uint64_t
-        run_id_start; /* it affects the shape of a tree, and so the blocks of a stream's DUMP */
+        run_id_start;   /* it affects the shape of a tree, and so the blocks of a stream's DUMP */
+    bool has_lost_keys; /* commands that need every key are then refused */
 };
+/* Sets view.lost_groups. */
+void circumstances_set_lost_keys(const struct circumstances *at, struct view *v);
 
 /* A key as it is stored, even if it has expired. */
 struct key_state {

@@ -173,7 +173,8 @@ static struct circumstances circumstances_of(const struct node_evaluation *e)
                                   e->view->follow.epoch,
                                   e->view->wall_ms,
                                   e->view->may_lag,
-                                  e->view->objids.run_id_start};
+                                  e->view->objids.run_id_start,
+                                  e->view->lost_groups};
 }
 
 static struct proposal proposal_of(const struct node_evaluation *e)

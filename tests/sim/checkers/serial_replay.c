@@ -150,6 +150,7 @@ static void run_interactive(struct replay *p, struct view *v, const struct seria
         } else if (run < end && run->fingerprint == serial_fingerprint(s->command, &s->args)) {
             v->random = run->at.random;
             v->cluster_version = run->at.cluster_version;
+            circumstances_set_lost_keys(&run->at, v);
             v->eviction.full_dbs = run++->at.full_dbs;
             v->db = p->h->db;
             sequential_run(p->model, &s->args, true, &p->reply);

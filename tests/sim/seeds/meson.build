@@ -19,6 +19,7 @@ sim_runs += {
   'splits for load and space': [['verify'], '--mode layout --seeds 16 --ticks 10000 --require splits_for_load,splits_for_space'],
   'lanes': [['verify'], '--mode lanes --seeds 3 --ticks 6000 --require machine_configs'],
   'erasure': [['ci'], '--mode erasure --seeds 3 --ticks 6000 --require secrets_erased'],
+  'lost keys': [['verify'], '--mode lost --seeds 6 --ticks 3000 --require lost_key_episodes,lost_key_backups'],
   'promotions': [['verify'], '--mode standby --seed 13 --seeds 3 --require standby_reads,standby_comparisons,standby_planned,standby_forced'],
   '255 nodes': [['background'], '--mode wide --seed 1000 --nodes 255 --ticks 3000'],
   'wide': [['background'], '--mode wide --seed 1000'],
@@ -32,7 +33,7 @@ sim_runs += {'100 seeds': [['verify'], '--seed 1000 --seeds 100 --require ' + ',
 
 # A sanitized seed has a process of its own, because the workers of --seeds exit without a leak check.
 sim_modes += ['calm', 'crashes', 'network', 'disks', 'clocks', 'elastic', 'batches', 'reshape', 'replace', 'backup', 'follow', 'feed',
-  'general', 'large', 'regions', 'standby', 'lanes', 'erasure', 'failover', 'layout']
+  'general', 'large', 'regions', 'standby', 'lanes', 'erasure', 'failover', 'layout', 'lost']
 foreach mode : sim_modes
   sim_runs += {
     'mode ' + mode: [['verify'], f'--mode @mode@ --seed 1100 --seeds 3'],

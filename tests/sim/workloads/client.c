@@ -1,4 +1,5 @@
 #include "sim/workloads/client.h"
+#include "sim/faults/loss_episode.h"
 
 #include "base/array.h"
 #include "ring/slot.h"
@@ -229,6 +230,8 @@ static void sim_client_note_error(struct sim_client *c, struct bytes text)
 static void sim_client_failed(struct sim_client *c, struct bytes text)
 {
     struct client_pool *pool = c->pool;
+    if (bytes_starts_with(text, "IOERR") && !loss_explains_error(c))
+        sim_client_fail_protocol(c, text);
     sim_client_note_error(c, text);
     memcpy(c->last_error, c->first_error, sizeof c->last_error);
     world_log(pool->s->w, pool->s->clients_host, "%s %u, node %u: %s: %s", pool->ops->label, c->id,
