@@ -18,7 +18,7 @@ cli_main = files(
   'completion.c', 'main.c', 'server/bugs.c', 'server/quarantine.c', 'server/run.c', 'server/security.c',
   'server/encryption.c', 'server/rescue_file.c', 'server/redis_files.c', 'server/server_cmd.c',
   'server/fetch.c', 'server/lanes.c', 'server/supervisor.c')
-cli_main += files('server/restore_dir.c')
+cli_main += files('server/file_system.c', 'server/restore_dir.c')
 cli_main += files('server/recover_dir.c', 'server/store_open.c')
 cli_main += files('scratch_dir.c')
 cli_main += files('doctor/bundle.c', 'doctor/collect.c', 'doctor/doctor_cmd.c', 'doctor/report.c',

@@ -35,6 +35,11 @@ struct node_host_info {
     char set_aside[128];
     /* What the last unattended recovery has lost, until its old files are deleted; or empty. */
     char lost_writes[160];
+    /* Why overwriting a file may need free space, as a literal clause; NULL if it does not. */
+    struct node_overwrite_risk {
+        const char *cause;
+        bool is_certain;
+    } overwrite_risk;
     struct node_io_threads {
         uint32_t count; /* configured, whether or not they are in use */
         bool active;

@@ -268,6 +268,30 @@ def a_full_cluster_gets_more_nodes(env, advice):
         c.newcomer(c.nodes[0]).start("--profile", "small")
 
 
+@remedy("copy-on-write", tag="background")
+def a_directory_on_btrfs_is_copied_and_then_outlasts_a_full_disk(env, advice):
+    volume, image = pathlib.Path(env.dir, "btrfs"), pathlib.Path(env.dir, "btrfs.img")
+    volume.mkdir(), image.touch(), os.truncate(image, 300 << 20)
+    if not shutil.which("mkfs.btrfs") or run(["mkfs.btrfs", "-q", image]).returncode or run(["mount", "-o", "loop", image, volume]).returncode:
+        raise Skip("btrfs cannot be mounted here")
+    env.cleanup(functools.partial(run, ["umount", "-l", volume]))
+    n = single(env)
+    with n.conn() as k:
+        k.pipeline([("SET", i, os.urandom(1000)) for i in range(100)])
+    n.kill()
+    n.dir = shutil.copytree(n.dir, f"{volume}/old")
+    advice.expect(n.start(), "`cp -a --reflink=never` into an empty one that has `chattr +C`")
+    n.kill()
+    run(["sh", "-ec", "mkdir new; chattr +C new; cp -a --reflink=never old/. new; rm -r old"], cwd=volume, check=True)
+    n.dir = f"{volume}/new"
+    n.cluster.wait_ready([n.start()])
+    for i in range(4):
+        run(["sh", "-c", f"head -c 300M /dev/zero > filler{i}; sync -f ."], cwd=volume)
+    expect(all(n.do("DEL", i) == 1 for i in range(100)))
+    for filler in volume.glob("filler*"):
+        filler.unlink()
+
+
 # ---- links ----
 
 def link(env, site, centre, *options):

@@ -20,6 +20,7 @@
 #include "cli/server/redis_files.h"
 #include "cli/server/security.h"
 #include "cli/server/start_check.h"
+#include "cli/server/file_system.h"
 #include "cli/server/store_open.h"
 #include "host/host.h"
 #include "node/cluster/map_file.h"
@@ -90,6 +91,7 @@ struct server {
     struct security security;
     struct encryption encryption;
     struct start_watch start_watch;
+    struct node_overwrite_risk overwrite_risk;
     struct object_store *backup_store; /* NULL if backup is off. */
     char backup_access[TARGET_ACCESS_MAX];
     char *backup_target;          /* As another cluster must name it. */
@@ -521,6 +523,7 @@ static bool open_host_and_engine(struct server *s, const struct server_options *
         return false;
     if (!quarantine_if_rolled_back(host_io(s->host), o->data_dir, log_line, error, error_size))
         return false;
+    s->overwrite_risk = file_system_prepare(o->data_dir);
     struct engine_rocks_options engine = {.cache_bytes = (size_t)(memory / BLOCK_CACHE_DIVISOR),
                                           .keyring = s->encryption.keyring,
                                           .small_reserve = memory < NODE_SMALL_BUDGET,
@@ -695,6 +698,7 @@ static bool server_open(struct server *s, struct server_options *o, char *error,
     s->node = node_new(host_io(s->host), &config, error, error_size);
     if (!s->node) return false;
     machine_file_check(o, s->node);
+    node_host_info(s->node)->overwrite_risk = s->overwrite_risk;
     quarantine_describe(o->data_dir, node_host_info(s->node));
     encryption_report(&s->encryption, s->node, 0);
     security_end_iteration(&s->security, s->node); /* Revocations precede the first connection. */

@@ -30,6 +30,16 @@ static void check_disk(struct diagnosis *d)
                    quantity_size_text(free_bytes, size), quantity_size_text(reserve, reserved));
 }
 
+static void check_file_system(struct diagnosis *d)
+{
+    struct node_overwrite_risk risk = d->node->frontend.host_info.overwrite_risk;
+    if (risk.cause)
+        doctor_add(d, risk.is_certain ? FINDING_COPY_ON_WRITE : FINDING_MAY_COPY_ON_WRITE,
+                   risk.is_certain ? SEVERITY_WARNING : SEVERITY_ADVICE, d->self,
+                   "%s, so the node %s if another program fills the disk", risk.cause,
+                   risk.is_certain ? "stops" : "may stop");
+}
+
 /* A smaller debt is normal during a bulk load. */
 static void check_compaction(struct diagnosis *d)
 {
@@ -131,6 +141,7 @@ static void check_errors(struct diagnosis *d)
 void doctor_check_rest(struct diagnosis *d)
 {
     check_disk(d);
+    check_file_system(d);
     check_compaction(d);
     check_passwords(d);
     check_tls(d);

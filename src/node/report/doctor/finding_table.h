@@ -96,6 +96,10 @@
     \
     X(DISK_FULL, DISK, VIEW, FIX_DISK) \
     X(DISK_FILLING, DISK, OWN, FIX_DISK) \
+    X(COPY_ON_WRITE, DISK, OWN, \
+      "Move the data directory to ext4 or XFS. On btrfs it suffices to stop the node, and to " \
+      "copy the directory with `cp -a --reflink=never` into an empty one that has `chattr +C`.") \
+    X(MAY_COPY_ON_WRITE, DISK, OWN, NULL) \
     X(COMPACTION_DEBT, DISK, OWN, \
       "Wait for the end of a bulk load. If the load is steady, give the node a faster disk or " \
       "more CPU time, or add nodes.") \
