@@ -9,6 +9,7 @@ import contextlib
 import itertools
 import os
 import pathlib
+import random
 import re
 import shutil
 import signal
@@ -25,6 +26,7 @@ from network import Network
 Layout = collections.namedtuple("Layout", "nodes replicas groups witness io read_mode zones")
 DISK_MIB, BACKUP_DISK_MIB = 1024, 8192
 BALLAST_DB, BALLAST_KEYS, BALLAST_BYTES = 3, 1500, 8000
+LOST_KEYS = 3000  # of BALLAST_BYTES each, which is more than a log keeps without a flush
 PATIENCE_S = 180  # for anything that only a hang delays this long
 
 
@@ -81,6 +83,7 @@ class Nemesis:
         self.cluster.newcomer(via=self.members[0])
         self.hosts, self.spare = list(self.members), self.members.pop()
         self.backup_disk = Disk(env, "backup-disk", BACKUP_DISK_MIB)
+        self.key, self.target = os.path.join(env.dir, "master.key"), str(self.backup_disk.path / "backup")
         self.disks, self.clocks = {}, {}
         self.programs = dict.fromkeys(self.hosts, os.path.abspath(env.options.before or env.synod))
         self.cluster.synod = self.programs[self.spare]
@@ -406,6 +409,74 @@ class Nemesis:
         for n in self.hosts:
             self.expected_damage[n].append(range(logged[n], len(n.log_text())))
 
+    def destroy_flushed_files(self, replicas, write_more):
+        """Wipes the middle of a large file on each replica, which a flush has written during `write_more`.
+        The files are encrypted, so their origin is the only sign of their contents.
+        """
+        def fresh(n):
+            """A file leaves the folder `ingest` once the engine has taken it."""
+            return [file for file in flushed[n] if not os.path.exists(file.name) and (s := os.fstat(file.fileno())).st_nlink and s.st_size > 2 << 20]
+
+        def all_have_one():
+            write_more()
+            for n in replicas:
+                for path in pathlib.Path(n.dir).glob("engine/ingest/*.sst"):
+                    with contextlib.suppress(FileNotFoundError):
+                        flushed[n].append(files.enter_context(open(path, "r+b", buffering=0)))
+            return all(map(fresh, replicas)) and not any(map(table_writes, replicas))
+        flushed = collections.defaultdict(list)
+        with contextlib.ExitStack() as files:
+            self.wait("each replica has flushed", all_have_one, pause=0)
+            with self.killed(replicas):
+                if not all(map(fresh, replicas)):  # a compaction was faster
+                    return False
+                for file in (fresh(n)[-1] for n in replicas):
+                    size = os.fstat(file.fileno()).st_size
+                    os.pwrite(file.fileno(), bytes(size // 5), size * 2 // 5), os.fsync(file.fileno())
+        return True
+
+    def lost_keys(self):
+        """Makes some keys unreadable on all their replicas, until `synod repair` fetches them from
+        the backup. The clients do not use these keys, and must notice only the other faults.
+        """
+        def value(key):
+            return random.Random(key).randbytes(BALLAST_BYTES)
+
+        def send(commands):
+            with self.members[0].conn(60) as conn:
+                return conn.pipeline([("SELECT", BALLAST_DB), *commands])[1:]
+
+        def write(batch):
+            self.wait("the keys are written", lambda: set(send([("SET", key, value(key)) for key in batch])) == {b"OK"})
+
+        def wrong_replies():
+            return [reply for key, reply in zip(keys, send([("GET", key) for key in keys])) if reply != value(key)]
+        if any(self.programs[n] != self.env.synod for n in self.members):
+            return self.bad_blocks()
+        tag = f"{{{self.rng.random()}}}"
+        keys = [f"lost:{tag}{self.rng.random()}" for _ in range(LOST_KEYS)]
+        batches, group = list(itertools.batched(keys, 20)), self.cluster.group_of(tag)
+        holders, _ = self.cluster.replica_holders()
+        replicas = [n for n in self.cluster.others(self.witness) if group in holders.get(n.id, ())]
+        logged, more = {n: len(n.log_text()) for n in self.hosts}, itertools.cycle(batches)
+        with self.span("lost keys", replicas):
+            for batch in batches:
+                write(batch)
+            while not self.destroy_flushed_files(replicas, lambda: write(next(more))):
+                pass
+            self.wait("some keys fail", lambda: any(str(reply).startswith("IOERR") for reply in wrong_replies()), pause=1)
+            self.wait("the loss is reported", lambda: "--accept-loss" in run(self.tool("doctor")).stdout, pause=1)
+            self.clients.await_writes()
+            self.disturb()
+            expect(all(isinstance(reply, Err) for reply in self.wait("the node answers", wrong_replies)), "a damaged value was served")
+            self.administer("repair", "--from", self.target, "--encryption-key-file", self.key)
+            self.wait("all keys have their values", lambda: not wrong_replies(), pause=1)
+            self.wait("the damaged files are removed", lambda: not any(figure(n, "engine_files_damaged") for n in self.members), pause=1)
+            self.await_health()
+            self.wait("the keys are deleted", lambda: not isinstance(send([("UNLINK", *keys)])[0], Err))
+        for n in self.hosts:
+            self.expected_damage[n].append(range(logged[n], len(n.log_text())))
+
     def set_transfer_rate(self, rate):
         for n in self.members:
             expect(not isinstance(reply := self.cluster.execute("CONFIG", "SET", "snapshot-rate", rate, node=n), Err), reply)
@@ -419,7 +490,7 @@ class Nemesis:
     def episode(self):
         self.rng.choice([self.disturb] * 9 + [self.storage_work] * 3 + [self.erasure, self.split_and_merge, self.replace_node] +
                         [self.copied_machine, self.copied_machine, self.missing_volume, self.lost_log_tail] +
-                        [self.bad_blocks] * 2)()
+                        [self.bad_blocks] * 2 + [self.lost_keys])()
 
     def episodes(self):
         """Yields after each episode whether the run may end there. With --before, they begin with a

@@ -639,7 +639,7 @@ def soak_with_faults(env, nemesis):
     title, output = f"seed {env.options.seed}, {nemesis.layout}", os.path.join(env.options.output, f"faults-{env.options.seed}")
     print("#", title, flush=True)
     os.makedirs(env.options.output, exist_ok=True)
-    cluster, key, target = nemesis.cluster, os.path.join(env.dir, "master.key"), str(nemesis.backup_disk.path / "backup")
+    cluster, key, target = nemesis.cluster, nemesis.key, nemesis.target
     os.mkdir(target)
     nemesis.backup_disk.sync()
     start_cluster(env, cluster, nemesis.hosts, key, target)
