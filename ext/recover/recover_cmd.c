@@ -46,7 +46,7 @@ static const char usage[] =
 
 struct recover {
     bool yes, dry_run, salvage, without_backup, set_aside, hold, has_hold;
-    bool mix_times, has_mix_times, accept_damage;
+    bool mix_times, has_mix_times, accept_damage, apart;
     log_line_fn *log; /* Set if the server recovers by itself. */
     const char *backup_id, *backup_until;
     struct server_options node;
@@ -157,6 +157,7 @@ static const char *open_backup(struct recover *r)
 /* Fails unless a recovery is needed and no node runs. Opens the backup, and chooses its point. */
 static int check_need(struct recover *r)
 {
+    if (r->apart) return EXIT_DONE;
     int status = recover_survey_probe(&r->survey);
     if (status != EXIT_DONE) return status;
     enum recover_majority majority = recover_survey_majority(&r->survey);
@@ -515,6 +516,10 @@ static void print_next_steps(const struct recover *r)
 {
     if (!restore_dir_has_data(r->node.data_dir))
         return (void)puts("This node is empty. At its next start, it joins through its seeds.");
+    if (r->apart)
+        return (void)puts(
+            "The directory is now a separate database. Start it at an unused address, "
+            "without the\ncluster's seeds or backup target.");
     printf(
         "This host has the recovered data. Next:\n"
         "  1. Start this node. It serves at once, %s.\n"
@@ -674,6 +679,9 @@ static int cmd_recover(int argc, char **argv)
         {"backup-until", OPTION_TEXT, &r.backup_until, .value = "TIME",
          .help = "Ignore the backup after this time, as for `synod restore --to`. Default: use "
                  "all of it."},
+        {"apart", OPTION_FLAG, &r.apart,
+         .help = "Salvage the directory of a former node into a separate database, while its "
+                 "cluster may run. It uses neither the backup nor the network."},
         {"set-aside", OPTION_FLAG, &r.set_aside,
          .help = "Only move this host's data to a subdirectory, so that the node can join the "
                  "recovered cluster."},
@@ -688,12 +696,16 @@ static int cmd_recover(int argc, char **argv)
         {"--backup-id --backup-until", .excludes = "--without-backup"},
         {"--set-aside", .excludes = "--hold"},
         {"--mix-times", .excludes = "--salvage"},
+        {"--apart", "--data"},
+        {"--apart",
+         .excludes = "--config --mix-times --backup-id --backup-until --set-aside --hold"},
         {0}};
     int dir_count;
     int status =
         options_parse(&(struct options){usage, table, .rules = rules}, argc, argv, &dir_count);
     if (status == EXIT_DONE && dir_count && (r.set_aside || r.has_hold))
         status = cli_usage(argv[0], "--set-aside and --hold take no DIR; use --data");
+    r.salvage |= r.apart;
     if (status == EXIT_DONE) status = read_node_options(&r, argv[0], table);
     if (status == EXIT_DONE)
         status = r.has_hold ? set_hold(&r) : recover_locked(&r, dir_count, argv + 1);

@@ -322,6 +322,21 @@ def the_operator_decides_about_half_a_copy_and_about_groups_that_seem_idle(env):
     expect(count(serve(first), "k") == 100)
 
 
+@scenario(limit=120, backends=EPOLL, real_timers=True)
+def a_former_nodes_directory_becomes_a_separate_database_while_its_cluster_runs(env):
+    c = seeded(env, groups=2)
+    first, _, third = c.nodes
+    write(first, "early")
+    c.expect_equal_digests()
+    third.kill()
+    write(first, "late")
+    (apart,) = env.cluster(nodes=1, groups=2, log_mib=8).nodes
+    os.makedirs(os.path.dirname(apart.dir), exist_ok=True)
+    shutil.move(third.dir, apart.dir)
+    expect("separate database" in run([env.synod, "recover", "--data", apart.dir, "--apart", "--yes"], check=True).stdout)
+    expect(count(serve(apart), "early") == 100 and count(apart, "late") == 0 and count(first, "late") == 100)
+
+
 @scenario(limit=180, backends=EPOLL, real_timers=True)
 def the_backup_is_offered_after_all_disks_were_set_back(env):
     c = seeded(env, groups=2)
