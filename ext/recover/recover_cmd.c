@@ -117,6 +117,19 @@ static void compare_with_backup(struct recover *r, enum recover_majority majorit
         has_restarted || (r->is_set_back && newest_survivor_ts(s) > archive_ts_of_ms(point_ms));
 }
 
+/* The recovery may still succeed, because the survivors may supply the damaged slots. */
+static void warn_if_damaged(const struct recover *r)
+{
+    SCOPED_BUF usable = {0}, damaged = {0};
+    damage_divide(&r->backup.damage, r->backup.catalog, &usable, &damaged);
+    const struct catalog_range *range = (const struct catalog_range *)(const void *)damaged.data;
+    for (size_t i = 0; i < damaged.size / sizeof *range; i++)
+        if (range[i].from_ms <= r->backup_ms && r->backup_ms <= range[i].to_ms)
+            fputs("warning: this restore point has failed a check; `synod backup verify` finds an "
+                  "intact one for --backup-until\n",
+                  stderr);
+}
+
 static int choose_restore_point(struct recover *r)
 {
     const struct catalog *c = r->backup.catalog;
@@ -126,7 +139,9 @@ static int choose_restore_point(struct recover *r)
                         "points may be those of a copy; choose one with --backup-until");
     if (!catalog_status(c).restorable_ms) return EXIT_DONE;
     if (catalog_check_newest(c, &error) != ARCHIVE_OK) fprintf(stderr, "warning: %s\n", error.text);
-    return backup_restore_point("synod recover", c, r->backup_until, &r->backup_ms);
+    int status = backup_restore_point("synod recover", c, r->backup_until, &r->backup_ms);
+    if (status == EXIT_DONE) warn_if_damaged(r);
+    return status;
 }
 
 /* Returns NULL if the backup is open or there is none to use, and otherwise the problem. */
