@@ -46,14 +46,14 @@ static bool is_written_in_place(int dir_fd, const char *name, bool sets)
 }
 
 /* The engine begins a new manifest at each start, but the identity and the log are reused. */
-static bool prepare_btrfs(DIR *dir)
+static bool prepare_btrfs(DIR *dir, int dir_fd)
 {
-    bool good = is_written_in_place(dirfd(dir), ".", true);
-    good &= is_written_in_place(dirfd(dir), "engine", true);
+    bool good = is_written_in_place(dir_fd, ".", true);
+    good &= is_written_in_place(dir_fd, "engine", true);
     for (const struct dirent *e; (e = readdir(dir));)
         if (strcmp(e->d_name, "identity") == 0 || strcmp(e->d_name, WAL_END_FILE) == 0 ||
             strncmp(e->d_name, WAL_FILE_PREFIX, strlen(WAL_FILE_PREFIX)) == 0)
-            good &= is_written_in_place(dirfd(dir), e->d_name, false);
+            good &= is_written_in_place(dir_fd, e->d_name, false);
     return good;
 }
 
@@ -63,10 +63,11 @@ struct node_overwrite_risk file_system_prepare(const char *path)
     struct statfs st;
     DIR *dir = opendir(path);
     if (!dir) return risk;
-    uint32_t magic = fstatfs(dirfd(dir), &st) == 0 ? (uint32_t)st.f_type : 0;
+    int dir_fd = dirfd(dir);
+    uint32_t magic = dir_fd >= 0 && fstatfs(dir_fd, &st) == 0 ? (uint32_t)st.f_type : 0;
     for (size_t i = 0; i < COUNT_OF(risks); i++)
         if (risks[i].magic == magic) risk = risks[i].risk;
-    if (magic == BTRFS_SUPER_MAGIC && !prepare_btrfs(dir))
+    if (magic == BTRFS_SUPER_MAGIC && !prepare_btrfs(dir, dir_fd))
         risk = (struct node_overwrite_risk){"btrfs copies this node's log on write", true};
     closedir(dir);
     return risk;

@@ -28,7 +28,7 @@ static size_t mark_count(const struct archive_damage *d)
 
 static struct mark *mark_at(const struct archive_damage *d, size_t i)
 {
-    return (struct mark *)(void *)d->marks.data + i;
+    return (struct mark *)d->marks.data + i;
 }
 
 static struct mark *find_mark(const struct archive_damage *d, uint64_t full)

@@ -15,7 +15,7 @@ static size_t range_count(const struct buf *ranges)
 
 static struct catalog_range range_at(const struct buf *ranges, size_t i)
 {
-    return ((const struct catalog_range *)(const void *)ranges->data)[i];
+    return ((const struct catalog_range *)ranges->data)[i];
 }
 
 static void print_ranges(const struct buf *ranges, const char *first, const char *further)

@@ -25,7 +25,7 @@ void losses_describe(const struct backup_coordinator *c, char text[BACKUP_ERROR_
 {
     const struct node *n = c->backup->node;
     const struct catalog_view *v = &c->view;
-    const struct catalog_range *damaged = ARRAY_AT(v->damaged, struct catalog_range);
+    const struct catalog_range *damaged = (const struct catalog_range *)v->damaged.data;
     size_t count = ARRAY_COUNT(v->damaged, struct catalog_range);
     int64_t retention_ms = retention_of(n).duration_ms;
     char from[DATE_SIZE], to[DATE_SIZE];
