@@ -196,7 +196,9 @@ int accept_loss(const char *at, bool yes)
     if (status == EXIT_DONE && !has_loss && is_damaged)
         status = cli_fail("a repair is unfinished, but no leader reports lost keys; start the "
                           "nodes that are down, or remove them, free any full disk, and check "
-                          "`synod doctor`");
+                          "`synod doctor`. If a group has no leader because no replica can read "
+                          "its records or the cluster map, run `synod repair --from TARGET`, or "
+                          "without a backup stop the nodes and run `synod recover --salvage`");
     if (status == EXIT_DONE && has_loss) status = check_backup(&l, at);
     if (status == EXIT_DONE && has_loss && !confirm(&l, yes))
         status = cli_fail("the loss was not confirmed; nothing was changed");
