@@ -139,7 +139,7 @@ static bool check_backup(struct promotion *p, enum promotion_side side)
 {
     const struct promotion_status *s = &p->status[side];
     if (strcmp(s->backup.state, "running") == 0) return true;
-    if (strcmp(s->backup.state, "starting") == 0)
+    if (strcmp(s->backup.state, "starting") == 0 || strcmp(s->backup.state, "unknown") == 0)
         end_round(p, WAIT, "the %s's full backup has not finished", side_name[side]);
     else if (strcmp(s->backup.state, "failing") == 0)
         end_round(p, FAIL, "the %s's backup is failing: %s", side_name[side], s->backup.error);
