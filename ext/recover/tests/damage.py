@@ -100,7 +100,7 @@ class Subject:
         return max(map(used_bytes, self.dir.glob("log-*")))
 
     def synod(self, *args):
-        done = run([self.env.synod, *map(str, args)], timeout=120)
+        done = run([self.env.synod, *map(str, args)], timeout=300)
         expect(done.returncode in (0, 1) and "crash report" not in done.stderr, done)
         return done
 
@@ -264,19 +264,21 @@ def check_cells(s, cells):
     expect(not failures, "\n    ".join(failures))
 
 
-@scenario(limit=120, backends=EPOLL, tag="ci")
+@scenario(limit=120, backends=EPOLL, tag="ci", real_timers=True)
 def a_sample_of_harmed_files_costs_no_readable_key(env):
+    """The repair of a whole file of rows takes an election for each 256 slots, so that is left out."""
     s = Subject(env)
-    check_cells(s, env.rng.sample([c for c in s.cells() if c[0] in (*ENCRYPTED_KINDS, "identity")], 5))
+    cells = [(kind, harm) for kind, harm in s.cells() if kind in (*ENCRYPTED_KINDS, "identity") and (kind != "rows" or harm == "flipped")]
+    check_cells(s, env.rng.sample(cells, 5))
 
 
-@scenario(limit=900, backends=EPOLL, tag="slow")
+@scenario(limit=900, backends=EPOLL, tag="slow", real_timers=True)
 def no_harm_to_any_file_costs_a_readable_key(env):
     s = Subject(env)
     check_cells(s, s.cells())
 
 
-@scenario(limit=600, backends=EPOLL, tag="slow")
+@scenario(limit=600, backends=EPOLL, tag="slow", real_timers=True)
 def no_harm_to_an_encrypted_file_costs_a_readable_key(env):
     s = Subject(env, encrypted=True)
     check_cells(s, [cell for cell in s.cells() if cell[0] in ENCRYPTED_KINDS])
