@@ -90,7 +90,8 @@ static void on_result(void *ctx, struct sim_client *, enum request_outcome how, 
 
 /* ---- conditions ---- */
 
-#define REPLICA_FOR_EACH(s, m, g)                                                                  \
+/* Declares the member `m` and its replica `g`. */
+#define REPLICA_FOR_EACH(s)                                                                        \
     for (struct member *m = (s)->member; m < (s)->member + (s)->nodes; m++)                        \
         for (struct group **at_ = m->state == MEMBER_UP ? m->node->group : nullptr, *g;            \
              at_ && at_ < m->node->group + m->node->group_count; at_++)                            \
@@ -105,7 +106,7 @@ static bool is_healthy(struct loss_episode *l)
         if (s->nemesis->restart[m->host] || (m->state == MEMBER_UP && m->damaged) ||
             !member_store_is_intact(m))
             return false;
-    REPLICA_FOR_EACH(s, m, g)
+    REPLICA_FOR_EACH(s)
     {
         if (g->rebuild.suspect || ring_group_is_changing(&g->row)) return false;
         for (int i = 0; i < g->config.count; i++)
@@ -124,7 +125,7 @@ static bool has_expired(struct loss_episode *l)
     SCOPED_BUF row = {};
     struct bytes value;
     bool exists = false;
-    REPLICA_FOR_EACH(l->pool.s, m, g)
+    REPLICA_FOR_EACH(l->pool.s)
     {
         uint16_t slot = node_slot(m->node, bytes_str(l->key));
         if (!group_has_slot(g, slot)) continue;
@@ -138,7 +139,7 @@ static bool has_flushed(struct loss_episode *l)
 {
     struct sim *s = l->pool.s;
     bool is_done = true;
-    REPLICA_FOR_EACH(s, m, g)
+    REPLICA_FOR_EACH(s)
     {
         if (g->shard->flushed >= l->flush_goal[sim_group_find(s, g->id)]) continue;
         is_done = false;
@@ -152,7 +153,7 @@ static bool has_flushed(struct loss_episode *l)
 
 static bool is_corrupt_anywhere(struct sim *s)
 {
-    REPLICA_FOR_EACH(s, m, g)
+    REPLICA_FOR_EACH(s)
     if (engine_mem_is_corrupt(m->disk)) return true;
     return false;
 }
@@ -162,7 +163,7 @@ static bool is_known_everywhere(struct loss_episode *l)
 {
     struct sim *s = l->pool.s;
     bool is_known = true;
-    REPLICA_FOR_EACH(s, m, g)
+    REPLICA_FOR_EACH(s)
     {
         is_known &= m->node->replicas.lost_groups.count > 0;
         world_enter(s->w, m->host);
@@ -228,7 +229,7 @@ static uint16_t write_key(struct loss_episode *l, bool expires)
 static void flush_replicas(struct loss_episode *l)
 {
     struct sim *s = l->pool.s;
-    REPLICA_FOR_EACH(s, m, g)
+    REPLICA_FOR_EACH(s)
     {
         uint64_t *goal = &l->flush_goal[sim_group_find(s, g->id)];
         *goal = u64_max(*goal, g->shard->applied);
