@@ -275,7 +275,8 @@ static void continue_upgrade(void *ctx)
     if (newest && node_cluster_version(newest) == NEXT_VERSION) return (void)SIM_COUNT(s, upgrades);
     if (s->faults_ended) return;
     world_after(s->w, UPGRADE_STEP_INTERVAL, continue_upgrade, s);
-    if (!s->standby) try_to_finish_upgrade(s); /* A standby must finish first, and never does. */
+    if (!newest || !newest->ring.epoch) return; /* The initial nodes must have one release. */
+    if (!s->standby) try_to_finish_upgrade(s);  /* A standby must finish first, and never does. */
     for (uint32_t i = 0; i < s->nodes; i++) s->member[i].config.release_version = NEXT_VERSION;
     if (s->fault_free && !all_nodes_are_active(s)) return;
     for (uint32_t i = 0; i < s->nodes; i++) {
