@@ -337,6 +337,33 @@ def a_former_nodes_directory_becomes_a_separate_database_while_its_cluster_runs(
     expect(count(serve(apart), "early") == 100 and count(apart, "late") == 0 and count(first, "late") == 100)
 
 
+@scenario(limit=120, backends=EPOLL, real_timers=True)
+def writes_that_the_cluster_has_lost_are_reported_and_can_be_read(env):
+    c = seeded(env, backup=False, groups=2)
+    forgets, holds, lags = c.nodes
+    write(forgets, "early", replicas=2)
+    lags.kill()
+    write(forgets, "early")
+    forgets.pause()
+    shutil.copytree(forgets.dir, f"{env.dir}/earlier")
+    forgets.resume()
+    write(forgets, "lost")
+    forgets.kill(), holds.kill()
+    shutil.rmtree(forgets.dir)
+    shutil.move(f"{env.dir}/earlier", forgets.dir)
+    c.wait_ready([forgets.start(), lags.start()])
+    write(lags, "new", 10)
+    holds.start()
+    until(30, "doctor reports the loss", lambda: "writes-lost" in run([env.synod, "doctor", "--json", "--at", f"{lags.host}:{lags.port}"]).stdout)
+    expect(count(holds, "lost") == 0 and count(holds, "new") == 10 and lags.status()["cluster"]["state"] == "degraded")
+    holds.kill()
+    (apart,) = env.cluster(nodes=1, groups=2, log_mib=8).nodes
+    os.makedirs(os.path.dirname(apart.dir), exist_ok=True)
+    shutil.move(holds.dir, apart.dir)
+    run([env.synod, "recover", "--data", apart.dir, "--apart", "--yes"], check=True)
+    expect(count(serve(apart), "lost") == 100 and count(apart, "new") == 0)
+
+
 @scenario(limit=180, backends=EPOLL, real_timers=True)
 def the_backup_is_offered_after_all_disks_were_set_back(env):
     c = seeded(env, groups=2)
