@@ -371,15 +371,6 @@ struct node *node_new(struct io *io, const struct node_config *config, char *err
                       size_t error_size);
 void node_free(struct node *n);
 
-/* Checks whether this data directory was found to be rolled back (it has lost writes, or was
- * restored from a copy) and may be discarded. Returns its disk id if so, and otherwise 0. For a
- * nonzero result the caller, before opening the storage engine, moves every file except "identity"
- * aside and calls node_reset_for_rejoin. Blocks. */
-uint64_t node_rolled_back_disk_id(struct io *io);
-/* Resets the file that stores the node's identity, so that the node rejoins the cluster as a new
- * member. Returns 0 or a negative errno. */
-int node_reset_for_rejoin(struct io *io);
-
 struct node_host_info *node_host_info(struct node *n);
 /* Returns the handler of client connections, so that the I/O backend can tell them from peers. */
 const struct io_handler *node_client_handler(void);

@@ -11,6 +11,7 @@
 #include "redis/protocol/reply_parse.h"
 #include "ring/ring.h"
 #include "node/replica/receipts.h"
+#include "node/wire/identity.h"
 
 static void on_fatal(void *ctx, const char *why)
 {

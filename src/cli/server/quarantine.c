@@ -5,6 +5,7 @@
 #include "cli/server/recover_dir.h"
 #include "crypto/keyring.h"
 #include "node/core/event_log.h"
+#include "node/wire/identity.h"
 #include "store/wal_end.h"
 
 #include <dirent.h>

@@ -377,23 +377,3 @@ void join_free_requests(struct node *n)
     while (!list_empty(&n->cluster.join_requests))
         join_request_free(LIST_OF(n->cluster.join_requests.next, struct join_request, link));
 }
-
-/* ---- rejoining after a disk rollback ---- */
-
-uint64_t node_rolled_back_disk_id(struct io *io)
-{
-    struct identity id;
-    bool found = identity_load(io, &id) == IDENTITY_FOUND;
-    return found && id.rolled_back && id.join[0] ? id.disk : 0;
-}
-
-int node_reset_for_rejoin(struct io *io)
-{
-    struct identity old, id = {.disk = io_random(io) | 1};
-    if (identity_load(io, &old) != IDENTITY_FOUND) return -2 /* ENOENT */;
-    id.sequence = old.sequence;
-    id.witness = old.witness;
-    id.restored = old.restored;
-    memcpy(id.join, old.join, sizeof id.join);
-    return identity_save(io, &id);
-}

@@ -52,15 +52,6 @@ void fork_restore(struct group *g)
     group_step(g, &(struct paxos_event){.type = PAXOS_EV_FORKED});
 }
 
-bool fork_holds_slots(const struct node *n, uint16_t lo, uint16_t hi)
-{
-    for (uint32_t i = 0; i < n->group_count; i++) {
-        const struct group *g = n->group[i];
-        if (group_is_forked(g) && g->slot_lo < hi && lo < g->slot_hi) return true;
-    }
-    return false;
-}
-
 bool fork_outlasts(const struct group *g, const struct paxos_config *members)
 {
     return group_is_forked(g) &&

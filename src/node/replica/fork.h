@@ -19,8 +19,6 @@
 void fork_on_halted(struct group *g);
 /* Halts a replica that has just started, if it was forked before. */
 void fork_restore(struct group *g);
-/* Returns true if a forked replica on this node has any of the slots [lo, hi). */
-[[nodiscard]] bool fork_holds_slots(const struct node *n, uint16_t lo, uint16_t hi);
 /* Returns true if the replica must stay although the group now has these members. Only the operator
  * gives it up, by an unsafe recovery from another replica. */
 [[nodiscard]] bool fork_outlasts(const struct group *g, const struct paxos_config *members);

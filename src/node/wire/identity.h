@@ -87,6 +87,15 @@ enum identity_result identity_load(struct io *io, struct identity *id);
  * errno. */
 int identity_save(struct io *io, struct identity *id);
 
+/* Checks whether this data directory was found to be rolled back (it has lost writes, or was
+ * restored from a copy) and may be discarded. Returns its disk id if so, and otherwise 0. For a
+ * nonzero result the caller, before opening the storage engine, moves every file except "identity"
+ * aside and calls node_reset_for_rejoin. Blocks. */
+uint64_t node_rolled_back_disk_id(struct io *io);
+/* Resets the file that stores the node's identity, so that the node rejoins the cluster as a new
+ * member. Returns 0 or a negative errno. */
+int node_reset_for_rejoin(struct io *io);
+
 /* Records a new start of the node's process (an incarnation) in its identity, under the given
  * random id. The caller must then save the identity to disk. */
 void identity_new_incarnation(struct identity *id, uint64_t random);
