@@ -421,6 +421,16 @@ static void keep_catalog(struct slot_work *w, uint8_t kind)
     w->has_failed |= result == ENGINE_E_IO;
 }
 
+static void visit_rows(struct slot_work *w)
+{
+    each_row(w, KINDS(w->slot, KEYS_FEED_EVENT, KEYS_FEED_PROGRESS), keep_row);
+    each_row(w, KINDS(w->slot, KEYS_META, KEYS_META), visit_key);
+    each_row(w, KINDS(w->slot, KEYS_DB_META, UINT8_MAX), visit_key);
+    trash_ownerless(w);
+    each_row(w, KINDS(w->slot, KEYS_EXPIRY, KEYS_TOKEN_EXPIRY), visit_expiry_row);
+    each_row(w, KINDS(w->slot, KEYS_IDEMPOTENCY, KEYS_IDEMPOTENCY), visit_token);
+}
+
 bool discard_slot(struct discard *d, struct view *v, uint16_t slot)
 {
     struct slot_work w = {d, v, d->shard->layers, slot, layers_pin_new(d->shard->layers)};
@@ -431,12 +441,10 @@ bool discard_slot(struct discard *d, struct view *v, uint16_t slot)
     discard_index_rows(&w);
     if (slot == v->slot_lo)
         keep_catalog(&w, KEYS_FEED_CATALOG), keep_catalog(&w, KEYS_INDEX_CATALOG);
-    each_row(&w, KINDS(slot, KEYS_FEED_EVENT, KEYS_FEED_PROGRESS), keep_row);
-    each_row(&w, KINDS(slot, KEYS_META, KEYS_META), visit_key);
-    each_row(&w, KINDS(slot, KEYS_DB_META, UINT8_MAX), visit_key);
-    trash_ownerless(&w);
-    each_row(&w, KINDS(slot, KEYS_EXPIRY, KEYS_TOKEN_EXPIRY), visit_expiry_row);
-    each_row(&w, KINDS(slot, KEYS_IDEMPOTENCY, KEYS_IDEMPOTENCY), visit_token);
+    if (has_row(&w, KINDS(slot, 0, UINT8_MAX)))
+        visit_rows(&w);
+    else
+        d->empty_slots++;
     correct_counts(&w);
     layers_pin_free(w.pin);
     range_set_deinit(&w.discarded);

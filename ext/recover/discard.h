@@ -26,6 +26,7 @@ struct discard {
     uint64_t unnamed; /* the keys of which not even the name is readable */
     struct buf oversized; /* a key whose rebuild does not fit into the entry */
     uint64_t rows_read;
+    uint32_t empty_slots;      /* those without a readable row */
     bool has_unknown_type;     /* this build cannot tell whether some value is complete */
     uint32_t reindexed_blocks; /* a bit for each ANCHOR_BLOCK_SLOTS slots */
 };

@@ -20,8 +20,9 @@
 
 #include <inttypes.h>
 
-#define STEP_ROWS  20000 /* A step takes no further slot after it has read this many rows. */
-#define STEP_SLOTS 256
+#define STEP_ROWS            20000 /* A step takes no further slot after it has read this many rows. */
+#define STEP_SLOTS           256
+#define EMPTY_SLOTS_PER_SLOT 4 /* by the number of reads */
 
 struct step {
     struct group *group;
@@ -74,8 +75,10 @@ static const char *refusal_of(const struct step *s, struct view *v)
 
 static bool step_is_full(const struct step *s, const struct view *v)
 {
-    return s->next == s->end || s->next - s->first == STEP_SLOTS ||
-           s->discard.rows_read > STEP_ROWS || v->effects.size > v->effects_max / 16;
+    uint32_t empty = s->discard.empty_slots;
+    uint32_t slots = (uint32_t)(s->next - s->first) - empty + empty / EMPTY_SLOTS_PER_SLOT;
+    return s->next == s->end || slots >= STEP_SLOTS || s->discard.rows_read > STEP_ROWS ||
+           v->effects.size > v->effects_max / 16;
 }
 
 static void step_run(void *ctx, struct view *v)
