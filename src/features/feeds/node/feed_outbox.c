@@ -306,9 +306,10 @@ struct feed_load {
     uint16_t slot, slot_hi;
     struct buf items;  /* an array of struct loaded_item */
     uint64_t retry_at; /* after a failure; 0 while the work runs */
-    /* The load passes over unreadable rows. All of those are older than `lost_ms`, so it has missed
-     * no event of a feed whose stream had a later marker. */
+    /* All unreadable rows are older than `lost_ms`, so they have no undelivered event of a feed
+     * whose stream had a later marker. */
     int64_t lost_ms; /* 0 if the group has no damage */
+    bool skips_damage, is_asking;
     int64_t marker_ms[FEEDS_MAX];
     uint64_t marker_feed[FEEDS_MAX];
     uint32_t asking; /* the queue whose marker is being requested */
@@ -344,7 +345,8 @@ static bool load_run(void *ctx, const struct layers_pin *pin) /* on a pool threa
     keys_slot(&hi, l->slot_hi);
     while (result == ENGINE_FOUND && l->slot < l->slot_hi) {
         keys_kind(&lo, l->slot, KEYS_FEED_EVENT);
-        result = layers_pin_range_readable(pin, buf_bytes(&lo), buf_bytes(&hi), load_row, l);
+        auto scan = l->skips_damage ? layers_pin_range_readable : layers_pin_range;
+        result = scan(pin, buf_bytes(&lo), buf_bytes(&hi), load_row, l);
     }
     if (l->items.size)
         qsort(l->items.data, l->items.size / sizeof(struct loaded_item), sizeof(struct loaded_item),
@@ -416,14 +418,12 @@ static bool may_lack_events(const struct feed_queue *q)
 static void on_feed_info(void *ctx, struct parsed_reply info)
 {
     struct feed_outbox *o = ctx;
-    if (!feed_outbox_release(o)) return;
+    if (!feed_outbox_release(o) || !o->load) return;
     struct feed_load *l = o->load;
-    int64_t *marker_ms = &l->marker_ms[l->asking], before_ms = *marker_ms;
+    l->is_asking = false;
     for (struct parsed_reply name, value;
          reply_parse_next(&info, &name) && reply_parse_next(&info, &value);)
-        if (bytes_equal(name.bytes, BYTES("marker-time"))) *marker_ms = value.number;
-    l->retry_at = o->node->now + (*marker_ms > before_ms ? 0 : LOAD_RETRY_NS);
-    group_mark_active(o->group);
+        if (bytes_equal(name.bytes, BYTES("marker-time"))) l->marker_ms[l->asking] = value.number;
 }
 
 /* A stream that replaces the feed's meanwhile does no harm, because the feed is then dropped. */
@@ -432,6 +432,7 @@ static void request_marker(struct feed_queue *q)
     struct feed_outbox *o = q->outbox;
     struct feed_load *l = o->load;
     SCOPED_BUF key = {0};
+    l->is_asking = true;
     l->asking = (uint32_t)(q - o->queue);
     if (l->marker_feed[l->asking] != q->id) l->marker_ms[l->asking] = 0;
     l->marker_feed[l->asking] = q->id;
@@ -443,7 +444,7 @@ static void request_marker(struct feed_queue *q)
                                                        on_feed_info, o});
 }
 
-/* The relay waits for the repair if it could otherwise leave a gap in a stream. */
+/* The load fails at the damage, and is repeated, if it could otherwise leave a gap in a stream. */
 static void load_start(struct feed_outbox *o)
 {
     const struct shard *s = o->group->shard;
@@ -454,8 +455,11 @@ static void load_start(struct feed_outbox *o)
     l->slot = s->slot_lo;
     l->slot_hi = s->slot_hi;
     l->lost_ms = layers_damage(s->layers)->count ? commit_ts_ms(repair_lost_ts(o->group)) + 1 : 0;
-    for (struct feed_queue *q = o->queue; l->lost_ms && q < o->queue + FEEDS_MAX; q++)
-        if (may_lack_events(q)) return request_marker(q);
+    l->skips_damage = l->lost_ms;
+    for (struct feed_queue *q = o->queue; l->skips_damage && q < o->queue + FEEDS_MAX; q++) {
+        l->skips_damage = !may_lack_events(q);
+        if (!l->skips_damage && !l->is_asking) request_marker(q);
+    }
     o->references++;
     replica_read(o->group, load_run, load_done, o);
 }
