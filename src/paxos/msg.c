@@ -8,7 +8,8 @@
  *       u64 hash | u8 kind | v size
  *   the values of the entries, in order
  *
- * A message with a turn has its position and its origin in place of seq and mark.
+ * A message with a turn has its position and its origin in place of seq and mark. Position 0
+ * stands for no turn, because a node of cluster version 27 sends its mark in a NACK.
  *
  * The decoder requires a known type and kind, size 0 for a no-op, and no trailing bytes. paxos_step
  * checks the meaning of the fields. config.c has the format of a configuration. */
@@ -75,6 +76,7 @@ bool paxos_message_decode(struct bytes in, struct paxos_message *m, struct paxos
     read.chosen = reader_varint(&r);
     *(paxos_message_has_turn(&read) ? &read.turn.position : &read.seq) = reader_varint(&r);
     *(paxos_message_has_turn(&read) ? &read.turn.origin : &read.mark) = reader_varint(&r);
+    if (!read.turn.position) read.turn.origin = 0;
     read.config = reader_varint(&r);
     uint64_t count = reader_varint(&r);
     if (r.bad || read.type >= PAXOS_MESSAGE_TYPES || count > max) return false;

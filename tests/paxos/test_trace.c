@@ -2,6 +2,7 @@
  * compares the trace of effects. The rule numbers refer to docs/internals/paxos.md. */
 #include "node.h"
 #include "base/prng.h"
+#include "paxos/msg.h"
 
 /* ---- Phase 1: the acceptor ---- */
 
@@ -1320,4 +1321,30 @@ TEST(a_leader_does_not_count_a_replica_that_has_chosen_another_entry)
     assert_int_equal(paxos_chosen(&n.px), 2);
     node_end(&n);
     node_end(&other);
+}
+
+/* At cluster version 27, the NACK for a gap is an ACCEPTED with another type, and keeps its mark.
+ */
+TEST(the_lease_mark_in_the_nack_of_an_older_release_halts_no_leader)
+{
+    NODE(n, .id = 1, .replicas = 3);
+    node_lead(&n);
+    node_propose(&n, 'A');
+    node_sync(&n);
+    node_recv(&n, ACCEPTED(.from = 2, .ballot = B(1, 1), .position = 2));
+    SCOPED_BUF bytes = {};
+    struct paxos_message m = {.type = PAXOS_ACCEPTED,
+                              .flags = PAXOS_F_GAP,
+                              .from = 3,
+                              .to = 1,
+                              .ballot = B(1, 1),
+                              .promised = B(1, 1),
+                              .position = 1,
+                              .mark = 1ull << 40};
+    paxos_message_encode(&m, &bytes);
+    bytes.data[0] = PAXOS_NACK;
+    assert_true(paxos_message_decode(buf_bytes(&bytes), &m, nullptr, nullptr, 0));
+    node_step(&n, (struct paxos_event){.type = PAXOS_EV_MESSAGE, .message = &m});
+    assert_int_equal(paxos_role(&n.px), PAXOS_LEADER);
+    node_end(&n);
 }
