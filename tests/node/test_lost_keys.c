@@ -242,9 +242,11 @@ static void put_first_row(struct cluster *c)
     SCOPED_BUF key = {};
     keys_kind(&key, SLOT, KEYS_TXN);
     flush_all(c);
-    cluster_kill(c, 0);
-    cluster_put_row(c, 0, buf_bytes(&key), BYTES(""));
-    cluster_start(c, 0);
+    for (uint32_t i = 0; i < c->nodes; i++) {
+        cluster_kill(c, i);
+        cluster_put_row(c, i, buf_bytes(&key), BYTES(""));
+        cluster_start(c, i);
+    }
     cluster_settle(c);
 }
 
@@ -261,6 +263,78 @@ TEST(a_split_waits_if_unnoticed_damage_would_leave_the_new_group_without_a_leade
     engine_mem_heal(c.member[0].disk);
     run(&c, 15000);
     assert_int_equal(replica_on(&c, 0)->id, 1);
+    cluster_deinit(&c);
+}
+
+static uint32_t groups_on_node_4(struct cluster *c)
+{
+    const struct node *n = c->member[0].node;
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < n->group_count; i++)
+        count += n->group[i]->row.state == RING_GROUP_SERVING &&
+                 paxos_config_member(&n->group[i]->row.config, 4) >= 0;
+    return count;
+}
+
+static void expect_new_node_to_get(struct cluster *c, uint32_t groups)
+{
+    cluster_join(c, 3, 0);
+    for (int second = 0; groups_on_node_4(c) < groups; second++, cluster_run(c, 1000))
+        assert_in_range(second, 0, 60);
+}
+
+/* A group with lost keys gets a learner and keeps the dead voter, which may have them. */
+static void expect_replacement_of_a_dead_node(struct cluster *c, uint32_t groups)
+{
+    expect_in_reply(c, "SYNOD SET dead-node-timeout-ms 1000", "+OK");
+    cluster_kill(c, 2);
+    expect_new_node_to_get(c, groups);
+}
+
+TEST(a_number_of_groups_that_waits_for_the_repair_does_not_stop_the_balancing)
+{
+    const char *const goals[] = {"SYNOD SET groups 8", "SYNOD SET groups 1"};
+    for (size_t i = 0; i < sizeof goals / sizeof *goals; i++) {
+        struct cluster c;
+        cluster_init(&c, 3, 4, 3);
+        client_check(client_open(&c, 0), "SET {a} 1", "+OK\r\n");
+        lose(&c, KEYS_META, KEYS_META);
+        expect_in_reply(&c, goals[i], "+OK");
+        run(&c, 10000);
+        expect_new_node_to_get(&c, 1);
+        cluster_deinit(&c);
+    }
+}
+
+TEST(a_waiting_move_does_not_keep_a_dead_node_from_being_replaced)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    client_check(client_open(&c, 0), "SET {b} 1", "+OK\r\n");
+    expect_in_reply(&c, "SYNOD SET moves-max 1", "+OK");
+    run(&c, 200);
+    for (uint32_t i = 0; i < c.nodes; i++) {
+        world_enter(c.w, i);
+        assert_true(group_flush(group_of(c.member[i].node, 0)));
+        world_leave(c.w, i);
+    }
+    run(&c, 500);
+    corrupt(&c, 3300, KEYS_META, KEYS_META);
+    await_loss(&c);
+    expect_replacement_of_a_dead_node(&c, 4);
+    cluster_deinit(&c);
+}
+
+TEST(a_waiting_split_does_not_keep_a_dead_node_from_being_replaced)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    put_first_row(&c);
+    corrupt(&c, SLOT, KEYS_TXN, KEYS_TXN);
+    client_check(client_open(&c, 0), "SYNOD GROUP SPLIT 0 15495", ":1\r\n");
+    await_loss(&c);
+    expect_replacement_of_a_dead_node(&c, 1);
+    assert_true(replica_on(&c, 0)->row.split_id);
     cluster_deinit(&c);
 }
 

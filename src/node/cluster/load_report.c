@@ -12,6 +12,7 @@
 #include "node/cluster/zones.h"
 #include "node/core/rtt.h"
 #include "node/core/traffic.h"
+#include "node/groups/lost_keys.h"
 
 #include <stdlib.h>
 
@@ -520,7 +521,7 @@ static struct layout_group describe_group(struct group *g)
                                .leader = availability_serving_node(g),
                                .moving = r->target_count > 0,
                                .resizing = r->split_id || r->merge_id || r->merging,
-                               .healthy = true,
+                               .healthy = !lost_keys_are_in(g->node, r->id),
                                .held = ring_group_is_held(r, node_expiry_ms(g->node))};
     uint8_t best_zone = 0;
     for (int i = 0; i < r->config.count; i++) {

@@ -13,6 +13,7 @@
 #include "base/mem.h"
 #include "node/cluster/zones.h"
 #include "ring/placement.h"
+#include "node/groups/lost_keys.h"
 #include "node/replica/disk_space.h"
 
 #include <stdio.h>
@@ -75,8 +76,7 @@ void placement_driver_free(struct node *n)
  * different nodes or groups. */
 static bool round_is_full(const struct placement_driver *d)
 {
-    uint32_t more = d->node->nodes.peer_count / NODES_PER_COMMAND;
-    return d->pending > more;
+    return d->pending > d->node->nodes.peer_count / NODES_PER_COMMAND;
 }
 
 static void on_command_reply(void *ctx, struct parsed_reply result)
@@ -299,7 +299,7 @@ static bool has_live_majority(const struct node *n, const struct paxos_config *c
     return lead > 0;
 }
 
-/* The move of a group without a majority copies nothing, so it must not keep others waiting. */
+/* The move of a group without a majority or with lost keys cannot end, so it delays no others. */
 static void plan_running(struct plan *p, const struct ring_group *r,
                          const struct placement_group *g)
 {
@@ -313,7 +313,7 @@ static void plan_running(struct plan *p, const struct ring_group *r,
         }
     for (int i = 0; i < r->config.count && r->target_count; i++)
         if (!ring_group_is_target(r, r->config.member[i].node)) m->drop = r->config.member[i].node;
-    if (has_live_majority(p->owner, &r->config))
+    if (has_live_majority(p->owner, &r->config) && !lost_keys_are_in(p->owner, r->id))
         p->active_count++;
     else
         *m = (struct placement_move){.group = r->id};
@@ -330,10 +330,11 @@ static bool awaits_size(const struct node *n, const struct ring_group *r,
            r->merge_id;
 }
 
-/* A split that waits for disk space must not keep its group from moving to nodes that have some. */
+/* A split that waits for disk space or for a repair must not keep its group from moving. */
 static bool is_occupied(struct node *n, const struct ring_group *r)
 {
-    if (r->split_id && !r->target_count) return disk_space_allows_split(n, &r->config);
+    if (r->split_id && !r->target_count)
+        return disk_space_allows_split(n, &r->config) && !lost_keys_are_in(n, r->id);
     return ring_group_is_changing(r);
 }
 
@@ -780,7 +781,9 @@ static bool change_layout(struct placement_driver *d)
     describe_sizes(n, &in);
     struct layout_decision l =
         in.group_count ? layout_decide(&in, &d->layout) : (struct layout_decision){0};
-    if (l.action == LAYOUT_SPLIT && !disk_space_allows_split(n, &group_of(n, l.group)->row.config))
+    if (l.action == LAYOUT_SPLIT &&
+        (lost_keys_are_in(n, l.group) ||
+         !disk_space_allows_split(n, &group_of(n, l.group)->row.config)))
         l = (struct layout_decision){0};
     if (l.action != LAYOUT_NOTHING) map_log_layout(n, &in, &l);
     if (l.action == LAYOUT_SET_GOAL ||
