@@ -179,10 +179,85 @@ REMEDY(WRITES_LOST, a_node_with_lost_writes_is_reported_until_its_directory_is_r
     fork_history(r->c, 1);
     remedy_call(r, "SYNOD STATUS");
     assert_non_null(strstr((const char *)r->reply.data, "degraded"));
+    assert_null(strstr((const char *)r->reply.data, "being copied"));
     r->at = HOLDS;
     remedy_await(r, 30);
     remedy_follow(r, "start the node with an empty one");
     cluster_kill(r->c, HOLDS);
     cluster_wipe(r->c, HOLDS);
     cluster_start(r->c, HOLDS);
+}
+
+/* ---- the other replicas ---- */
+
+static void change_groups(struct cluster *c, const char *how, uint32_t group)
+{
+    SCOPED_BUF reply = {};
+    struct client *k = client_open(c, LAGS);
+    client_sendf(k, "SYNOD GROUP %s %u", how, group);
+    assert_int_not_equal(client_reply(k, &reply).data[0], '-');
+}
+
+static void split(struct cluster *c, uint32_t group)
+{
+    change_groups(c, "SPLIT", group);
+    cluster_run(c, 3000);
+    assert_int_not_equal(cluster_leader(c, group + 1), UINT32_MAX);
+}
+
+/* A group with a witness keeps its log for all members, even if that fills the disks. */
+TEST(no_log_is_kept_for_a_forked_replica_or_for_its_part_of_a_split, CI)
+{
+    struct cluster c;
+    start(&c);
+    fork_history(&c, 1);
+    split(&c, 0);
+    write_keys(&c, HOLDS, "later", 20);
+    cluster_run(&c, 2000);
+    for (uint32_t id = 0; id < 2; id++) {
+        struct group *g = group_find(c.member[LAGS].node, id);
+        assert_true(group_all_durable(g, true) > 0);
+    }
+    struct client *k = client_open(&c, HOLDS);
+    client_check(k, "DBSIZE", ":24\r\n");
+    client_check(k, "MSET a 1 b 2", OK);
+    client_check(k, "FLUSHALL", OK);
+    client_check(k, "DBSIZE", ":0\r\n");
+    expect_orders_kept(&c);
+    cluster_deinit(&c);
+}
+
+/* The seal would stop the group until a timeout, because the forked member cannot confirm it. */
+TEST(a_group_with_a_forked_member_is_not_sealed_for_a_merge, CI)
+{
+    struct cluster c;
+    start(&c);
+    fork_history(&c, 1);
+    split(&c, 0);
+    split(&c, 1);
+    change_groups(&c, "MERGE", 1);
+    const struct group *right = group_find(c.member[LAGS].node, 2);
+    for (int i = 0; i < 30; i++) {
+        cluster_run(&c, 100);
+        assert_false(right->shard->sealed);
+    }
+    assert_false(right->row.merging);
+    cluster_deinit(&c);
+}
+
+TEST(a_group_that_shrinks_does_not_depend_on_its_forked_replica, CI)
+{
+    for (uint32_t leaves = FORGETS; leaves <= LAGS; leaves += LAGS - FORGETS) {
+        struct cluster c;
+        SCOPED_BUF reply = {};
+        start(&c);
+        fork_history(&c, 1);
+        struct client *k = client_open(&c, HOLDS);
+        client_check(k, "SYNOD SET replicas 2 FORCE", OK);
+        client_sendf(k, "SYNOD NODE DRAIN %u", leaves + 1);
+        (void)client_reply(k, &reply);
+        cluster_run(&c, 10'000);
+        client_check(k, "SET fresh 1", OK);
+        cluster_deinit(&c);
+    }
 }

@@ -10,6 +10,7 @@
  * (G4). tests/node/merge_model.c explores these rules. */
 #include "node/cluster/cluster.h"
 #include "node/core/rtt.h"
+#include "node/replica/fork.h"
 #include "node/replica/leader_hooks.h"
 #include "base/assert.h"
 #include "redis/internal/participant.h"
@@ -105,6 +106,7 @@ static void reconcile_seal(struct group *g)
     if (!left) return;
     bool was_undone = g->reconcile.sealed_since || g->row.sealed;
     bool is_possible = !was_undone && group_members_can_merge(g->node, &g->config) &&
+                       !group_has_forked_member(g) &&
                        ring_same_nodes(&left->row.config, &g->config);
     /* The merge needs group 0 and the left group. An election there is no reason to cancel it,
      * because this group serves while it waits. */

@@ -25,7 +25,7 @@ static void state_of(struct group *g, struct wire_state *s)
 {
     memset(s, 0, sizeof *s);
     s->group = g->id;
-    s->suspect = group_is_forked(g);
+    s->suspect = fork_excludes_node(g);
     if (!g->px || s->suspect) return;
     s->replica = g->replica;
     s->chosen = group_durable_chosen(g);
@@ -71,9 +71,10 @@ static bool collect_states(struct node *n, struct buf *all, struct buf *changed)
         struct group *g = n->group[i];
         struct wire_state s;
         if (!g->report.due && !full && !all) continue;
-        if (!g->px && !g->report.sent.replica) continue;
+        if (!g->px && !g->report.sent.replica && !g->report.sent.suspect && !fork_excludes_node(g))
+            continue;
         s = g->report.sent;
-        if (g->report.due) state_of(g, &s);
+        if (g->report.due || !g->px) state_of(g, &s);
         /* the group is still active, a WAL write is pending, or a claim must be repeated */
         g->report.due = g->schedule.busy || g->retention.hint_next || s.claim.slot_hi;
         if (full || s.claim.slot_hi || memcmp(&s, &g->report.sent, sizeof s) != 0)

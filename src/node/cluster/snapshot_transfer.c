@@ -763,15 +763,6 @@ static bool handle_old_snapshot(struct group *g, uint16_t from, const struct wir
     return true;
 }
 
-static bool overlaps_forked_replica(const struct node *n, uint16_t lo, uint16_t hi)
-{
-    for (uint32_t i = 0; i < n->group_count; i++) {
-        const struct group *g = n->group[i];
-        if (group_is_forked(g) && g->slot_lo < hi && lo < g->slot_hi) return true;
-    }
-    return false;
-}
-
 void transfer_on_begin(struct peer *p, struct bytes payload)
 {
     struct node *n = p->node;
@@ -785,7 +776,7 @@ void transfer_on_begin(struct peer *p, struct bytes payload)
         n->stats.bad_frames++;
         return;
     }
-    if (group_is_forked(g) || overlaps_forked_replica(n, r.slot_lo, r.slot_hi)) return;
+    if (group_is_forked(g) || fork_overlaps(n, r.slot_lo, r.slot_hi)) return;
     /* The sender is a member that an unsafe recovery has given up. */
     if (g->shard && g->shard->recovered_ms > r.recovered_ms && r.applied > paxos_chosen(g->px))
         return;

@@ -12,8 +12,15 @@
     return g->broken && g->px && paxos_is_forked(g->px);
 }
 
-/* Likewise for any member, as far as this node knows. */
-[[nodiscard]] bool group_member_is_forked(struct group *g, uint16_t node);
+/* Returns true if a forked replica on this node has some of the slots [lo, hi). */
+[[nodiscard]] bool fork_overlaps(const struct node *n, uint16_t lo, uint16_t hi);
+/* Returns true if this node is a member of the group, but cannot take part because of a forked
+ * replica: that of the group, or one from which the group has split off. */
+[[nodiscard]] bool fork_excludes_node(const struct group *g);
+/* Likewise for any member, as far as this node knows. Such a member counts as unreachable and as
+ * gone, although its node runs. */
+[[nodiscard]] bool group_member_is_forked(const struct group *g, uint16_t node);
+[[nodiscard]] bool group_has_forked_member(const struct group *g);
 
 /* Handles PAXOS_FX_FORKED. */
 void fork_on_halted(struct group *g);

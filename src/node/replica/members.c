@@ -3,6 +3,7 @@
 #include "node/replica/replica.h"
 #include "ring/zones.h"
 #include "node/replica/disk_space.h"
+#include "node/replica/fork.h"
 
 #define SUCCESSOR_LAG_MAX                                                                          \
     64 /* log positions; a voter that lags more is not chosen for its zone                         \
@@ -219,7 +220,8 @@ void group_hand_over_to_best(struct group *g)
 
 bool group_member_is_reachable(const struct group *g, uint16_t node)
 {
-    return node == g->node->identity.node || node_is_reachable(g->node, node);
+    return (node == g->node->identity.node || node_is_reachable(g->node, node)) &&
+           !group_member_is_forked(g, node);
 }
 
 /* A dead node that is reachable again counts as alive before the map shows it, because it will be
@@ -227,7 +229,7 @@ bool group_member_is_reachable(const struct group *g, uint16_t node)
 bool group_member_is_gone(const struct group *g, uint16_t node)
 {
     uint8_t state = node_row(g->node, node)->state;
-    return state == RING_NODE_REMOVED ||
+    return state == RING_NODE_REMOVED || group_member_is_forked(g, node) ||
            (state == RING_NODE_DEAD && !node_is_reachable(g->node, node));
 }
 

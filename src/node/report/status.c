@@ -1,5 +1,6 @@
 /* SYNOD STATUS, whose JSON is described in cli/admin/status.h. */
 #include "node/frontend/server_commands.h"
+#include "node/replica/fork.h"
 #include "node/core/hosts.h"
 #include "base/mem.h"
 #include "node/core/feature.h"
@@ -179,6 +180,10 @@ static json_t *replica_json(struct group *g, const struct paxos_member *m, uint6
                           m->role != PAXOS_LEARNER, "applied", (json_int_t)applied, "lag", lag);
     if (self && g->rebuild.suspect)
         json_object_set_new(j, "rebuild", json_string(g->rebuild.reason));
+    else if (group_member_is_forked(g, m->node))
+        json_object_set_new(
+            j, "rebuild",
+            json_string("that node has writes that the cluster has lost; run `synod doctor`"));
     else if (self ? !g->shard && paxos_is_voter(g->px) : gp && gp->suspect && !gp->applied)
         json_object_set_new(j, "rebuild",
                             json_string("its data is being copied from another replica"));
