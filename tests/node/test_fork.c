@@ -31,39 +31,46 @@ static void cut_power(struct cluster *c, uint32_t node)
     c->member[node].config.boot_id++;
 }
 
-static void write_keys(struct cluster *c, uint32_t node, const char *prefix, int count)
+/* Sends `count` commands, in which a number stands between `head` and `tail`. */
+static void write_all(struct cluster *c, uint32_t node, const char *head, const char *tail,
+                      int count)
 {
     struct client *k = client_open(c, node);
     for (int i = 0; i < count; i++) {
-        client_sendf(k, "SET %s%d v", prefix, i);
+        client_sendf(k, "%s%d %s", head, i, tail);
         client_expect(k, OK);
     }
     client_close(k);
 }
 
-/* Afterwards all nodes are down, and only HOLDS has the acknowledged orders. */
-static void lose_orders(struct cluster *c)
+/* Afterwards all nodes are down, and only HOLDS has the ORDERS acknowledged commands. */
+static void lose_writes(struct cluster *c, const char *head, const char *tail)
 {
-    write_keys(c, FORGETS, "old", 3);
+    write_all(c, FORGETS, "SET old", "v", 3);
     cluster_run(c, 1000);
     cluster_kill(c, LAGS);
     cluster_run(c, 2000);
     cluster_copy_disk(c, FORGETS);
-    write_keys(c, FORGETS, "order", ORDERS);
+    write_all(c, FORGETS, head, tail, ORDERS);
     cluster_run(c, 500);
     cut_power(c, FORGETS);
     cut_power(c, HOLDS);
     cluster_restore_disk(c, FORGETS);
 }
 
-/* The other two nodes give up waiting, and make `writes` writes before HOLDS returns. */
-static void fork_history(struct cluster *c, int writes)
+static void go_on_without_holder(struct cluster *c)
 {
-    lose_orders(c);
     cluster_start(c, FORGETS);
     cluster_start(c, LAGS);
     cluster_run(c, WAIT_MS + 2000);
-    write_keys(c, LAGS, "new", writes);
+}
+
+/* The other two nodes give up waiting, and make `writes` writes before HOLDS returns. */
+static void fork_history(struct cluster *c, int writes)
+{
+    lose_writes(c, "SET order", "v");
+    go_on_without_holder(c);
+    write_all(c, LAGS, "SET new", "v", writes);
     cluster_start(c, HOLDS);
     cluster_run(c, 3000);
 }
@@ -81,7 +88,7 @@ TEST(after_a_power_cut_a_node_waits_for_the_voter_that_has_its_lost_writes)
 {
     struct cluster c;
     start(&c);
-    lose_orders(&c);
+    lose_writes(&c, "SET order", "v");
     cluster_start(&c, FORGETS);
     cluster_start(&c, LAGS);
     cluster_run(&c, WAIT_MS / 3);
@@ -169,7 +176,7 @@ TEST(a_forked_replica_outlasts_a_restart_a_split_and_its_replacement, CI)
     cluster_run(&c, 30'000);
     assert_true(paxos_config_member(&replica_on(&c, LAGS)->config, HOLDS + 1) < 0);
     expect_orders_kept(&c);
-    write_keys(&c, HOLDS, "later", 20);
+    write_all(&c, HOLDS, "SET later", "v", 20);
     cluster_deinit(&c);
 }
 
@@ -212,7 +219,7 @@ TEST(no_log_is_kept_for_a_forked_replica_or_for_its_part_of_a_split, CI)
     start(&c);
     fork_history(&c, 1);
     split(&c, 0);
-    write_keys(&c, HOLDS, "later", 20);
+    write_all(&c, HOLDS, "SET later", "v", 20);
     cluster_run(&c, 2000);
     for (uint32_t id = 0; id < 2; id++) {
         struct group *g = group_find(c.member[LAGS].node, id);
@@ -258,6 +265,29 @@ TEST(a_group_that_shrinks_does_not_depend_on_its_forked_replica, CI)
         (void)client_reply(k, &reply);
         cluster_run(&c, 10'000);
         client_check(k, "SET fresh 1", OK);
+        cluster_deinit(&c);
+    }
+}
+
+/* The lost history has more epochs than the group's, or fewer. */
+TEST(the_cluster_map_of_a_lost_history_does_not_hide_later_changes, CI)
+{
+    for (int later = 0; later <= 2 * ORDERS; later += 2 * ORDERS) {
+        struct cluster c;
+        start(&c);
+        lose_writes(&c, "ACL SETUSER lost", "on nopass");
+        go_on_without_holder(&c);
+        write_all(&c, LAGS, "ACL SETUSER early", "on nopass", later > 0);
+        write_all(&c, LAGS, "CONFIG SET slowlog-max-len 1", "", later);
+        cluster_start(&c, HOLDS);
+        cluster_run(&c, 3000);
+        assert_true(group_is_forked(replica_on(&c, HOLDS)));
+        if (later) client_check(client_open(&c, HOLDS), "AUTH early0 any", OK);
+        write_all(&c, LAGS, "ACL SETUSER new", "on nopass", 1);
+        for (uint32_t node = 0; node < 3; node++) {
+            client_check(client_open(&c, node), "AUTH new0 any", OK);
+            assert_int_equal(node_row(c.member[node].node, LAGS + 1)->state, RING_NODE_SERVING);
+        }
         cluster_deinit(&c);
     }
 }

@@ -523,6 +523,40 @@ static void map_epoch(struct view *v, const struct cmd_args *a, struct reply *ou
     reply_ok(out);
 }
 
+static void collect_node(void *ctx, const struct ring_node *n)
+{
+    buf_append(ctx, n, sizeof *n);
+}
+
+/* MAP RENEW epoch row...: writes the nodes, users and settings again, with an epoch above `epoch`,
+ * so that they replace those of a history that group 0 has lost. Each `row` is the sender's copy of
+ * the users or the parameters, and stands in for a stored one that is absent. The groups' rows
+ * stay, because the groups may have made the lost changes. */
+static void map_renew(struct view *v, const struct cmd_args *a, struct reply *out)
+{
+    struct map_change c;
+    struct ring_row copy[2], stored;
+    SCOPED_BUF nodes = {};
+    int64_t epoch;
+    if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &epoch)) return;
+    uint32_t count = a->count - 4;
+    if (epoch < 0 || count > COUNT_OF(copy)) return reply_error(out, ERR_SYNTAX);
+    for (uint32_t i = 0; i < count; i++) {
+        if (!ring_row_decode(a->v[4 + i], &copy[i]) ||
+            (copy[i].type != RING_ROW_USERS && copy[i].type != RING_ROW_PARAMETERS))
+            return reply_error(out, ERR_BAD_ROW);
+        if (map_get_row(v, copy[i].type, 0, &stored) == ROW_MISS) return;
+    }
+    if (!map_visit(v, &(struct map_visitor){.node = collect_node, .ctx = &nodes})) return;
+    c.settings.epoch = u64_max(c.settings.epoch, (uint64_t)epoch);
+    for (uint32_t i = 0; i < count; i++)
+        map_put_row(&c, map_get_row(v, copy[i].type, 0, &stored) == ROW_FOUND ? &stored : &copy[i]);
+    for (size_t at = 0; at < nodes.size; at += sizeof(struct ring_node))
+        map_put_node(&c, (const struct ring_node *)(const void *)(nodes.data + at));
+    map_change_end(&c);
+    reply_ok(out);
+}
+
 static void cmd_map(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     static const struct {
@@ -550,6 +584,7 @@ static void cmd_map(struct view *v, const struct cmd_args *a, struct reply *out)
                 {"zones", map_leader_zones},
                 {"survive", map_survive_zone},
                 {"epoch", map_epoch},
+                {"renew", map_renew},
                 {"retarget", map_target},
                 {"certificate", map_certificate}};
     for (size_t i = 0; i < COUNT_OF(part); i++) {
