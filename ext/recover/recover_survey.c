@@ -384,23 +384,33 @@ int recover_survey_probe(struct recover_survey *s)
     return status;
 }
 
+static bool has_forked_replica(const struct survivor *v, uint16_t slot_lo, uint16_t slot_hi)
+{
+    for (uint32_t k = 0; k < v->count; k++) {
+        const struct survivor_replica *r = &v->replica[k];
+        if (r->is_forked && r->record.slot_lo < slot_hi && slot_lo < r->record.slot_hi) return true;
+    }
+    return false;
+}
+
 /* `all` is NULL if only the directories count. */
-static bool can_vote(const struct recover_survey *s, const struct probes *all, uint16_t node)
+static bool can_vote(const struct recover_survey *s, const struct probes *all, uint16_t node,
+                     uint16_t slot_lo, uint16_t slot_hi)
 {
     for (size_t i = 0; all && i < all->count; i++)
         if (all->probe[i].node.id == node && all->probe[i].is_member) return true;
     const struct directory *d = directory_of(s, node);
     return d && !d->identity.rolled_back && !d->damage[0] && !d->survivor.log_is_damaged &&
-           !d->survivor.unreadable_count;
+           !d->survivor.unreadable_count && !has_forked_replica(&d->survivor, slot_lo, slot_hi);
 }
 
 static bool has_majority(const struct recover_survey *s, const struct probes *all,
-                         const struct paxos_config *c)
+                         const struct paxos_config *c, uint16_t slot_lo, uint16_t slot_hi)
 {
     unsigned voters = 0, left = 0;
     for (const struct paxos_member *m = c->member; m < c->member + c->count; m++) {
         voters += m->role != PAXOS_LEARNER;
-        left += m->role != PAXOS_LEARNER && can_vote(s, all, m->node);
+        left += m->role != PAXOS_LEARNER && can_vote(s, all, m->node, slot_lo, slot_hi);
     }
     return 2 * left > voters;
 }
@@ -414,7 +424,7 @@ static bool replicas_have_majorities(const struct recover_survey *s, const struc
             const struct survivor_replica *r = &s->survivors[i]->replica[k];
             struct paxos_config newest;
             memcpy(&newest, r->configs.data + r->configs.size - sizeof newest, sizeof newest);
-            if (has_majority(s, all, &newest))
+            if (has_majority(s, all, &newest, r->record.slot_lo, r->record.slot_hi))
                 memset(is_served + r->record.slot_lo, true, r->record.slot_hi - r->record.slot_lo);
         }
     return !memchr(is_served, false, sizeof is_served);
@@ -424,7 +434,8 @@ static bool has_all_majorities(const struct recover_survey *s, const struct prob
 {
     struct ring_row row;
     for (struct reader map = reader_of(buf_bytes(&s->map)); next_row(&map, RING_ROW_GROUP, &row);)
-        if (row.group.state == RING_GROUP_SERVING && !has_majority(s, all, &row.group.config))
+        if (row.group.state == RING_GROUP_SERVING &&
+            !has_majority(s, all, &row.group.config, row.group.slot_lo, row.group.slot_hi))
             return false;
     return s->map.size || replicas_have_majorities(s, all);
 }
@@ -465,6 +476,8 @@ void recover_survey_print(const struct recover_survey *s)
                d->path);
         if (d->survivor.unreadable_count)
             printf("; %u slots are unreadable", d->survivor.unreadable_count);
+        if (has_forked_replica(&d->survivor, 0, ARCHIVE_SLOTS))
+            printf("; it has writes that its cluster has lost, and lacks later ones");
         puts(d->survivor.log_is_damaged
                  ? "; its log is damaged, and is used up to the first lost write"
                  : "");

@@ -1,6 +1,7 @@
 #include "ext/recover/survivor.h"
 
 #include "base/array.h"
+#include "node/replica/fork.h"
 #include "paxos/msg.h"
 #include "ring/ring.h"
 #include "shard/effects.h"
@@ -229,7 +230,8 @@ static void chain(struct survivor_replica *r)
     r->count = chain_forward(r, applied) - first;
     r->in_base = applied - first;
     if (first) memmove(r->log, r->log + first, r->count * sizeof *r->log);
-    r->is_behind |= r->survivor->log_is_damaged || r->chosen > last;
+    r->is_forked = fork_is_marked(r->survivor->io, r->record.group, r->record.replica);
+    r->is_behind |= r->survivor->log_is_damaged || r->chosen > last || r->is_forked;
 }
 
 /* The log of a split's child continues from the SPLIT entry, which only the parent has. */

@@ -340,7 +340,7 @@ def a_former_nodes_directory_becomes_a_separate_database_while_its_cluster_runs(
 @scenario(limit=120, backends=EPOLL, real_timers=True)
 def writes_that_the_cluster_has_lost_are_reported_and_can_be_read(env):
     c = seeded(env, backup=False, groups=2)
-    forgets, holds, lags = c.nodes
+    holds, forgets, lags = c.nodes  # The replica ids of node 1 recur in a recovered cluster.
     write(forgets, "early", replicas=2)
     lags.kill()
     write(forgets, "early")
@@ -356,11 +356,13 @@ def writes_that_the_cluster_has_lost_are_reported_and_can_be_read(env):
     holds.start()
     until(30, "doctor reports the loss", lambda: "writes-lost" in run([env.synod, "doctor", "--json", "--at", f"{lags.host}:{lags.port}"]).stdout)
     expect(count(holds, "lost") == 0 and count(holds, "new") == 10 and lags.status()["cluster"]["state"] == "degraded")
-    holds.kill()
+    c.kill_all()
+    expect("that its cluster has lost" in recover(lags, "--dry-run", "--mix-times", holds.dir))  # It has no vote.
     (apart,) = env.cluster(nodes=1, groups=2, log_mib=8).nodes
     os.makedirs(os.path.dirname(apart.dir), exist_ok=True)
     shutil.move(holds.dir, apart.dir)
     run([env.synod, "recover", "--data", apart.dir, "--apart", "--yes"], check=True)
+    expect(set(os.listdir(apart.dir)) == {"LOCK", "aside-recovery-1", "engine"}, os.listdir(apart.dir))
     expect(count(serve(apart), "lost") == 100 and count(apart, "new") == 0)
 
 

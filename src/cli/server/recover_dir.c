@@ -4,6 +4,7 @@
 #include "cli/server/lanes.h"
 #include "crypto/keyring.h"
 #include "node/core/event_log.h"
+#include "node/replica/fork.h"
 #include "store/wal_end.h"
 
 #include <dirent.h>
@@ -68,7 +69,8 @@ static bool belongs_to_node(const char *name)
     static const char *const patterns[] = {
         "identity", "engine", "reload", "restoring", "ring", "newring", "newlog", "log-[0-9]*",
         "retained-[0-9]*", KEYRING_FILE, (KEYRING_FILE ".new"), RESCUE_FILE, NODE_HISTORY_FILE,
-        WAL_END_FILE, RECOVER_DIR_LOSS_FILE, EVENT_LOG_EXIT_FILE, LANES_HOST_FILE, (LANES_DIR_PREFIX "[0-9]*")};
+        WAL_END_FILE, (FORK_FILE_PREFIX "[0-9]*"), RECOVER_DIR_LOSS_FILE, EVENT_LOG_EXIT_FILE,
+        LANES_HOST_FILE, (LANES_DIR_PREFIX "[0-9]*")};
     /* clang-format on */
     for (size_t i = 0; i < COUNT_OF(patterns); i++)
         if (fnmatch(patterns[i], name, 0) == 0) return true;

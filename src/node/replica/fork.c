@@ -12,7 +12,7 @@ struct mark {
 static struct mark mark_of(uint32_t group, uint16_t replica)
 {
     struct mark m;
-    (void)snprintf(m.name, sizeof m.name, "forked-%u-%u", group, replica);
+    (void)snprintf(m.name, sizeof m.name, FORK_FILE_PREFIX "%u-%u", group, replica);
     return m;
 }
 
@@ -69,12 +69,18 @@ void fork_on_halted(struct group *g)
     node_send_state_now(n);
 }
 
-void fork_restore(struct group *g)
+bool fork_is_marked(struct io *io, uint32_t group, uint16_t replica)
 {
     struct io_file *file = nullptr;
-    if (io_file_open(g->node->io, mark_of(g->id, g->replica).name, 0, &file)) return;
-    io_file_close(g->node->io, file);
-    group_step(g, &(struct paxos_event){.type = PAXOS_EV_FORKED});
+    if (io_file_open(io, mark_of(group, replica).name, 0, &file)) return false;
+    io_file_close(io, file);
+    return true;
+}
+
+void fork_restore(struct group *g)
+{
+    if (fork_is_marked(g->node->io, g->id, g->replica))
+        group_step(g, &(struct paxos_event){.type = PAXOS_EV_FORKED});
 }
 
 bool fork_outlasts(const struct group *g, const struct paxos_config *members)

@@ -7,6 +7,8 @@
 
 #include "node/replica/replica.h"
 
+#define FORK_FILE_PREFIX "forked-"
+
 [[nodiscard]] static inline bool group_is_forked(const struct group *g)
 {
     return g->broken && g->px && paxos_is_forked(g->px);
@@ -24,6 +26,8 @@
 
 /* Handles PAXOS_FX_FORKED. */
 void fork_on_halted(struct group *g);
+/* Returns true if the data directory has the file that marks this replica as forked. */
+[[nodiscard]] bool fork_is_marked(struct io *io, uint32_t group, uint16_t replica);
 /* Halts a replica that has just started, if it was forked before. */
 void fork_restore(struct group *g);
 /* Returns true if the replica must stay although the group now has these members. Only the operator
