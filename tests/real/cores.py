@@ -148,7 +148,12 @@ def changing_the_number_of_cores_keeps_all_data(env):
         wanted = [f"lane-{i}" for i in range(1, cores)]
         until(20, f"only {wanted} exist", lambda wanted=wanted: sorted(d for d in os.listdir(n.dir) if d.startswith("lane")) == wanted)
         expect_keys(c)
+        if os.path.exists(os.path.join(n.dir, "aside-lane-1")) and cores == 1:
+            until(20, "status names the lane that was kept", lambda: "aside-lane-1" in str(n.status()))
         stop(n)
+        if cores == 3:  # Lane 2 has nothing to keep.
+            open(os.path.join(n.dir, "lane-1", "forked-0-999"), "w").close()
+    expect([d for d in os.listdir(n.dir) if d.startswith("aside")] == ["aside-lane-1"], os.listdir(n.dir))
     n.port = free_ports(3)  # no lane is at the address that the cluster map has for it
     n.peer, n.start_args = f"{n.host}:{n.port + 10000}", []
     n.start()

@@ -5,6 +5,7 @@
 #include "cli/server/recover_dir.h"
 #include "crypto/keyring.h"
 #include "node/core/event_log.h"
+#include "node/replica/fork.h"
 #include "node/wire/identity.h"
 #include "store/wal_end.h"
 
@@ -213,6 +214,7 @@ static int delete_own_file(const char *path, const struct stat *st, int type, st
                fnmatch("reload", top, FNM_LEADING_DIR) == 0 || fnmatch("ring", top, 0) == 0 ||
                fnmatch(WAL_END_FILE, top, 0) == 0 || fnmatch(KEYRING_FILE, top, 0) == 0 ||
                fnmatch("retained-[0-9]*", top, 0) == 0 ||
+               fnmatch(FORK_FILE_PREFIX "[0-9]*", top, 0) == 0 ||
                fnmatch("log-[0-9][0-9][0-9][0-9][0-9][0-9]", top, 0) == 0;
     return own ? remove(path) : 0;
 }
@@ -299,6 +301,36 @@ bool quarantine_engine_files(struct io *io, const char *dir, const struct buf *n
              "the storage engine's manifest differs from its copy, so the data files that it lacks "
              "were moved to %s/%s; the write-ahead log has their writes; check the disk",
              dir, name);
+    log(NULL, LOG_LEVEL_WARN, line);
+    return true;
+}
+
+static bool has_data_to_keep(const char *dir)
+{
+    struct stat st;
+    bool has = false;
+    DIR *d = opendir(dir);
+    for (const struct dirent *e; d && !has && (e = readdir(d));)
+        has = has_data(d, e->d_name, &st) || fnmatch(FORK_FILE_PREFIX "[0-9]*", e->d_name, 0) == 0;
+    if (d) closedir(d);
+    return has;
+}
+
+bool quarantine_lane(const char *dir, const char *lane_dir, log_line_fn *log)
+{
+    char path[PATH_MAX], line[2 * PATH_MAX + 256];
+    unsigned number = 0;
+    if (!has_data_to_keep(lane_dir)) return false;
+    do snprintf(path, sizeof path, "%s/" QUARANTINE_PREFIX "lane-%u", dir, ++number);
+    while (access(path, F_OK) == 0);
+    if (rename(lane_dir, path) == 0)
+        snprintf(line, sizeof line,
+                 "a removed lane has data that the cluster may lack, so %s was moved to %s",
+                 lane_dir, path);
+    else
+        snprintf(line, sizeof line,
+                 "cannot move %s, the directory of a removed lane: %s; move it away", lane_dir,
+                 strerror(errno));
     log(NULL, LOG_LEVEL_WARN, line);
     return true;
 }

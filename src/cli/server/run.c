@@ -431,7 +431,8 @@ static void maintain_files(struct server *s, uint64_t now)
     if (now >= s->files_due_at) {
         s->files_due_at = now + 1000000000; /* one second */
         s->host_file_error = 0;
-        if (node_host_info(s->node)->set_aside[0])
+        /* The supervisor may set a removed lane aside at any time. */
+        if (node_host_info(s->node)->set_aside[0] || o->lanes.count)
             quarantine_describe(o->data_dir, node_host_info(s->node));
         if (o->redis.log_file && log_limit_rotate(STDOUT_FILENO, log_path, o->log_bytes_max) > 0)
             (void)log_redirect();

@@ -3,6 +3,7 @@
 #include "cli/server/lanes.h"
 #include "base/array.h"
 #include "cli/clock.h"
+#include "cli/server/quarantine.h"
 #include "cli/server/redis_files.h"
 #include "cli/server/security.h"
 #include "node/core/memory_budget.h"
@@ -125,6 +126,7 @@ static void delete_lane(struct supervisor *s, unsigned index)
 {
     char dir[PATH_MAX], doomed[PATH_MAX + 16];
     lanes_directory(s->options->data_dir, index, dir);
+    if (quarantine_lane(s->options->data_dir, dir, s->hooks.log)) return;
     snprintf(doomed, sizeof doomed, "%s.removed", dir);
     (void)nftw(doomed, remove_entry, 16, FTW_DEPTH | FTW_PHYS);
     if (rename(dir, doomed) == 0 && sync_directory(s->options->data_dir) &&

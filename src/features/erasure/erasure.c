@@ -55,6 +55,10 @@ static void erasure_tick(struct node *n)
 {
     struct erasure *x = erasure_of(n);
     if (!n->lifecycle.active || !n->ring.epoch || !n->group_count) return;
+    /* A removed lane is set aside while this node runs. */
+    bool sees_set_aside = n->frontend.host_info.set_aside[0];
+    n->config.has_set_aside |= sees_set_aside && !x->saw_set_aside;
+    x->saw_set_aside = sees_set_aside;
     if (n->config.has_set_aside && n->ring.erasure.erased_ms) withdraw_time(x);
     erasure_pass_tick(x);
     erasure_coordinator_tick(x);

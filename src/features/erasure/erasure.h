@@ -78,6 +78,7 @@ struct erasure_pass {
 
 struct erasure {
     struct node *node;
+    bool saw_set_aside; /* host_info listed such data at the last tick */
     struct erasure_pass pass;
     struct erasure_coordinator *coordinator; /* NULL until this node first has work as one */
     struct erasure_report report;
