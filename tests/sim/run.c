@@ -501,6 +501,8 @@ static const struct goal *pursue(struct sim *s, uint64_t began, struct goal *goa
             if (g->done(s, missing, size)) continue;
             uint64_t work = s->work_left + 1, now = world_now(s->w);
             if (!g->least || work < g->least) g->least_at = g->least ? now : began, g->least = work;
+            /* After a wipe, the seeds' documented wait can outlast a short phase of faults. */
+            g->least_at = u64_max(g->least_at, s->formed_at);
             if (g->done == registers_done && progress_has_closed_scan(s, began)) g->least_at = now;
             if (s->served_at != UINT64_MAX) follow_slowest_client(s, g, began);
             if (now >= g->least_at + regions_stretch(s, g->bound)) return g;
