@@ -90,15 +90,18 @@ int backup_source_find(const char *command, const struct backup_args *args,
 
 int backup_source_load(struct backup_source *source, uint64_t cluster)
 {
-    struct object_error error;
+    struct object_error error, cause;
     catalog_free(source->catalog);
     source->archive.cluster = cluster;
     source->catalog = nullptr;
     /* The record comes first, so that it marks no full backup that the catalog lacks. */
-    if (damage_read(&source->archive, &source->damage, &error) == ARCHIVE_OK &&
-        catalog_load(&source->archive, &source->catalog, &error) == ARCHIVE_OK)
-        return EXIT_DONE;
-    return cli_fail("%s", error.text);
+    damage_deinit(&source->damage);
+    source->lacks_damage = damage_read(&source->archive, &source->damage, &cause) != ARCHIVE_OK;
+    if (catalog_load(&source->archive, &source->catalog, &error) != ARCHIVE_OK)
+        return cli_fail("%s", error.text);
+    if (source->lacks_damage)
+        fprintf(stderr, "warning: cannot tell which restore points are damaged: %s\n", cause.text);
+    return EXIT_DONE;
 }
 
 int backup_source_open(const char *command, const struct backup_args *args,

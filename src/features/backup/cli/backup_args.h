@@ -43,6 +43,7 @@ struct backup_source {
     struct archive archive;
     struct catalog *catalog;
     struct archive_damage damage;
+    bool lacks_damage; /* The record could not be read, which must not prevent a restore. */
 };
 
 /* Opens the target, loads the keys, selects the cluster and loads its catalog. `command` is the

@@ -73,7 +73,10 @@ int backup_prune(const struct backup_request *q)
     int status = backup_source_open(q->command, &q->args, &source);
     if (status != EXIT_DONE) return status;
     struct object_error error;
-    if (keeps_only_damage(&source, retention)) {
+    if (source.lacks_damage) {
+        status = cli_fail("cannot prune, because the remaining full backups may be damaged; make "
+                          "the folder `damage` readable, or delete it");
+    } else if (keeps_only_damage(&source, retention)) {
         status = cli_fail("cannot prune, because only damaged full backups would remain; keep more "
                           "of them, or first run `synod backup create` or `synod backup verify`");
     } else if (dispute_check(catalog_archive(source.catalog), &error) == ARCHIVE_OK) {

@@ -80,6 +80,17 @@ def check_damage_is_listed(env, target, key):
     expect(clusters(env, copy) == [before])
 
 
+def check_unreadable_record(env, target, key, backup_id):
+    """Only pruning depends on the record of losses."""
+    record = pathlib.Path(target, backup_id, "damage")
+    record.symlink_to(record)
+    done = run([env.synod, "restore", "--from", target, *key, "--dir", f"{env.dir}/without-record"], check=True)
+    expect("which restore points are damaged" in done.stderr, done.stderr)
+    done = run(backup(env, "prune", "--from", target, *key, "--keep", "1"))
+    expect(done.returncode == 1 and "cannot prune" in done.stderr, done.stderr)
+    record.unlink()
+
+
 def check_dispute(env, target, backup_id):
     dispute = pathlib.Path(target, backup_id, "dispute", f"{1:016x}")
     dispute.parent.mkdir(exist_ok=True)
@@ -124,6 +135,7 @@ def backups_are_listed_verified_and_pruned_without_the_cluster(env):
     expect(done.returncode == 1 and "incomplete" in done.stderr and "key" in done.stderr, done.stderr)
     check_damage_is_named(env, target, key)
     check_damage_is_listed(env, target, key)
+    check_unreadable_record(env, target, key, cluster["id"])
     check_dispute(env, target, cluster["id"])
     check_pruning(env, target, key)
 
