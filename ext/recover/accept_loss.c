@@ -15,6 +15,9 @@
 #define TIMEOUT_MS  30000
 #define POLL_US     100000
 
+/* A leader of an earlier release also deletes readable keys, and its followers withhold theirs. */
+constexpr int64_t CLUSTER_VERSION_NEEDED = 28;
+
 struct loss {
     json_t *status;
     bool is_planned[SLOT_COUNT + 1], is_reported[SLOT_COUNT];
@@ -104,7 +107,13 @@ static int visit_node(struct loss *l, const char *address, const char *verb, boo
 {
     char error[256];
     struct client *c = client_connect(address, TIMEOUT_MS, error, sizeof error);
+    int64_t version = c ? info_number(c, "server", "cluster_version_max") : -1;
     int status = EXIT_DONE;
+    if (version < 0) client_free(c), c = nullptr;
+    if (c && version < CLUSTER_VERSION_NEEDED)
+        status = cli_fail("the node at %s runs an earlier release, which would also delete "
+                          "readable keys; restart it with this release, and run this command again",
+                          address);
     for (int first = 0, end; c && first < SLOT_COUNT && status == EXIT_DONE; first = end + 1) {
         for (end = first; l->is_planned[end];) end++;
         if (end > first) status = take_steps(l, c, verb, first, end, is_busy);

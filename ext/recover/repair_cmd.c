@@ -2,6 +2,7 @@
  * (docs/how-to/recover.md). The command acts as one more source of the nodes' repairs
  * (node/groups/repair.h). It replays the affected slots into a scratch engine, and answers the
  * requests that SYNOD FILL returns. */
+#include "features/backup/archive/dispute.h"
 #include "features/backup/archive/replay.h"
 #include "base/date.h"
 #include "features/backup/cli/backup_args.h"
@@ -26,6 +27,13 @@
 #define TIMEOUT_MS  5000
 #define POLL_US     100000
 #define CACHE_BYTES (8u << 20)
+
+#define ERR_FOREIGN                                                                                \
+    "another cluster has continued this backup, or these disks were set back, so the backup may "  \
+    "have other values for the keys; nothing was fetched. Follow the line `backup:` of `synod "    \
+    "status`. If this cluster must fork its backup, give the keys up with --accept-loss, and "     \
+    "copy "                                                                                        \
+    "them from an earlier time with `synod restore --at`"
 
 static const char usage[] =
     "usage: synod repair --from TARGET | --accept-loss [options]\n\n"
@@ -131,6 +139,15 @@ static bool select_own_log(struct repair *r, const struct catalog *catalog,
     return reaches;
 }
 
+/* The later restore points of a disputed backup may be those of a copy of the cluster. */
+static int check_undisputed(const struct archive *archive)
+{
+    struct object_error error;
+    enum archive_result result = dispute_check(archive, &error);
+    if (result == ARCHIVE_OK) return EXIT_DONE;
+    return cli_fail("%s", result == ARCHIVE_REFUSED ? ERR_FOREIGN : error.text);
+}
+
 /* Waits for a restore point that includes the request's commit timestamp, and replays it. */
 static int load_rows(struct repair *r, const struct diff_message *m)
 {
@@ -139,6 +156,7 @@ static int load_rows(struct repair *r, const struct diff_message *m)
     for (uint64_t began_ms = clock_ms();; sleep(1)) {
         struct backup_source source;
         int status = backup_source_open("repair", &r->args, &source);
+        if (status == EXIT_DONE) status = check_undisputed(&source.archive);
         if (status == EXIT_DONE)
             status = backup_restore_point("repair", source.catalog, NULL, &r->point_ms);
         r->rows_ts = commit_ts_last(r->point_ms);
@@ -272,6 +290,7 @@ static int find_backup_id(struct repair *r, struct client *c)
         const struct client_reply *info = admin_call(c, "INFO backup");
         if (!info) return EXIT_FAILED;
         if (info->type == CLIENT_ERROR) return admin_report_error(info);
+        if (info_text_number(info->text, "backup_fenced") > 0) return cli_fail(ERR_FOREIGN);
         info_text_copy(info->text, "backup_cluster_id", r->backup_id, sizeof r->backup_id);
         if (r->backup_id[strspn(r->backup_id, "0")]) break;
         if (clock_ms() > end_ms)

@@ -14,7 +14,7 @@ import time
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from advice import remedy
-from harness import expect, has_extension, main, run, scenario, until
+from harness import expect, has_extension, main, refused, run, scenario, until
 
 KEYS, VALUE_BYTES, DOCS = 600, 10000, 50
 
@@ -23,11 +23,11 @@ def value(i):
     return random.Random(i).randbytes(VALUE_BYTES)
 
 
-def loaded(env, nodes=3, backup=False, indexed=False, groups=1):
+def loaded(env, nodes=3, backup=False, indexed=False, groups=1, options=()):
     """Returns a stopped cluster whose keys are all in the engine's files."""
     c = env.cluster(nodes=nodes, groups=groups, log_mib=8)
-    for n in c.nodes if backup else []:
-        n.extra = ["--backup-target", f"{env.dir}/backup", "--backup-point-interval-ms", "200"]
+    for n in c.nodes:
+        n.extra = [*options, *backup * ["--backup-target", f"{env.dir}/backup", "--backup-point-interval-ms", "200"]]
     c.up(seconds=60)
     for i in range(KEYS):
         c.execute("SET", f"k:{i}", value(i))
@@ -124,6 +124,46 @@ def keys_that_no_replica_can_read_come_from_the_backup(env, advice):
 @remedy("keys-lost", tag="slow", real_timers=True)
 def a_single_node_gets_its_unreadable_keys_from_the_backup(env, advice):
     fill_from_backup(env, advice, 1)
+
+
+@scenario(limit=120, backends=("epoll",), real_timers=True)
+def a_backup_that_another_cluster_has_continued_supplies_no_key(env):
+    c = loaded(env, 1, backup=True)
+    node = c.nodes[0]
+    shutil.copytree(node.dir, f"{env.dir}/copy")
+    node.start()
+    c.execute("SET", "k:100", "of another history")
+    now_ms = time.time() * 1000 + 5000  # beyond the first flush of the copy
+    until(60, "the backup has the write", lambda: info(node, "backup_last_point_ms") > now_ms)
+    node.kill()
+    shutil.rmtree(node.dir)
+    os.rename(f"{env.dir}/copy", node.dir)
+    flip(node, 100)
+    node.start()
+    c.wait_ready()
+    until(60, "the key fails", lambda: "IOERR" in str(node.do("GET", "k:100")))
+    until(60, "the cluster knows of the other one", lambda: info(node, "backup_fenced"))
+    for _ in range(2):
+        refused([env.synod, "repair", "--from", f"{env.dir}/backup", "--at", f"{node.host}:{node.port}"], "another cluster")
+        run([env.synod, "backup", "resolve", "--from", f"{env.dir}/backup"], check=True)
+    expect(100 in unreadable(node))
+
+
+@scenario(limit=120, backends=("epoll",), real_timers=True)
+def no_key_is_given_up_while_a_node_runs_the_previous_release(env):
+    c = loaded(env, 1, options=["--hold-cluster-version"])
+    flip(node := c.nodes[0], 100)
+    node.start()
+    c.wait_ready()
+    until(60, "the key fails", lambda: "IOERR" in str(node.do("GET", "k:100")))
+    command = [env.synod, "repair", "--accept-loss", "--yes", "--at", f"{node.host}:{node.port}"]
+    refused(command, "earlier release")
+    node.kill()
+    node.extra = []
+    node.start()
+    c.wait_ready()
+    expect(100 in unreadable(node))
+    run(command, check=True, timeout=100)
 
 
 def restore_one_group(env, group):
