@@ -34,6 +34,19 @@ bool history_contradicts(const struct paxos *px, struct paxos_id turn)
            px->last_valid.origin && !MUTANT(ignore_turn);
 }
 
+/* Both histories may have acknowledged writes, and the one that has a leader continues. Its next
+ * ballot is above the sender's, so that the sender follows it, and finds the difference too. */
+void history_on_conflict(struct step_ctx *t, const struct paxos_message *m)
+{
+    struct paxos *px = t->px;
+    if (m->type == PAXOS_ACCEPT || m->type == PAXOS_COMMIT || m->flags & PAXOS_F_LEADER)
+        return history_halt(t);
+    px->highest_seen = u64_max(px->highest_seen, u64_max(m->turn.origin, m->promised));
+    if (px->role != PAXOS_LEADER || px->ballot >= px->highest_seen) return;
+    election_step_down(t, false);
+    election_prepare(t);
+}
+
 /* A leader bases each proposal on the one before, so those that it gets chosen itself are valid. */
 bool history_continues_with(const struct paxos *px, const struct paxos_entry *e)
 {

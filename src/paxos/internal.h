@@ -283,6 +283,7 @@ void history_halt(struct step_ctx *t);
 void history_note_chosen(struct paxos *px, struct paxos_id id);
 /* Returns true if this replica has applied an entry that another member's `turn` rules out. */
 bool history_contradicts(const struct paxos *px, struct paxos_id turn);
+void history_on_conflict(struct step_ctx *t, const struct paxos_message *m);
 /* Returns false if `e` would be the next chosen entry, and its leader has proposed it on top of
  * another history. */
 bool history_continues_with(const struct paxos *px, const struct paxos_entry *e);

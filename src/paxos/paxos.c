@@ -365,6 +365,7 @@ static bool message_well_formed(const struct paxos *px, const struct paxos_messa
     if (m->config >= UINT64_MAX / 2) return false;
     /* A round near the 48-bit limit would leave no higher ballot for the next candidate. */
     if (paxos_ballot_round(m->ballot) >> 47 || paxos_ballot_round(m->promised) >> 47) return false;
+    if (paxos_ballot_round(m->turn.origin) >> 47) return false;
     bool carries = m->type == PAXOS_PROMISE || m->type == PAXOS_ACCEPT || m->type == PAXOS_LEARN;
     if (m->entry_count && !carries) return false;
     for (uint32_t i = 0; i < m->entry_count; i++) {
@@ -414,7 +415,7 @@ static void step_message(struct step_ctx *t, const struct paxos_message *m)
     struct paxos *px = t->px;
 
     bool is_member = paxos_member_of(px, m->from) >= 0;
-    if (is_member && history_contradicts(px, m->turn)) return history_halt(t);
+    if (is_member && history_contradicts(px, m->turn)) return history_on_conflict(t, m);
     if (!is_member && !non_member_admitted(t, m)) return;
     if (m->promised > px->highest_seen) px->highest_seen = m->promised;
     /* If the promised ballot, or a later ballot of the same replica, is released, then the promised

@@ -242,8 +242,8 @@ static inline bool paxos_message_requests_entries(const struct paxos_message *m)
 /* These messages have a `turn`, and neither a `seq` nor a `mark`. */
 static inline bool paxos_message_has_turn(const struct paxos_message *m)
 {
-    return m->type == PAXOS_PREVOTE || m->type == PAXOS_PREPARE || m->type == PAXOS_ACCEPT ||
-           m->type == PAXOS_NACK || m->type == PAXOS_COMMIT;
+    return m->type == PAXOS_PREVOTE || m->type == PAXOS_PREVOTE_OK || m->type == PAXOS_PREPARE ||
+           m->type == PAXOS_ACCEPT || m->type == PAXOS_NACK || m->type == PAXOS_COMMIT;
 }
 
 enum paxos_event_type {

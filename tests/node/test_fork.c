@@ -153,6 +153,59 @@ TEST(a_replica_with_writes_that_the_group_has_lost_stops_and_keeps_them)
     }
 }
 
+/* Without a power cut, nothing raises the new history's ballots above those of the lost one. */
+static void fork_below_lost_ballots(struct cluster *c, int writes, bool is_leaderless)
+{
+    start(c);
+    write_all(c, FORGETS, "SET old", "v", 3);
+    cluster_run(c, 1000);
+    cluster_kill(c, LAGS);
+    cluster_run(c, 2000);
+    cluster_copy_disk(c, FORGETS);
+    for (int election = 0; election < 4; election++) {
+        group_step(replica_on(c, cluster_leader(c, 0)),
+                   &(struct paxos_event){.type = PAXOS_EV_RESIGN});
+        cluster_run(c, 2000);
+    }
+    write_all(c, FORGETS, "SET order", "v", ORDERS);
+    cluster_run(c, 500);
+    cluster_kill(c, FORGETS), cluster_kill(c, HOLDS);
+    cluster_restore_disk(c, FORGETS);
+    cluster_start(c, FORGETS), cluster_start(c, LAGS);
+    cluster_run(c, 3000);
+    write_all(c, LAGS, "SET new", "v", writes);
+    cluster_run(c, 500);
+    for (uint32_t node = 0; node < 3; node++) {
+        if (is_leaderless && node != HOLDS) cluster_kill(c, node);
+        if (!c->member[node].node) cluster_start(c, node);
+    }
+    cluster_run(c, 6000);
+}
+
+TEST(the_majority_continues_although_the_lost_history_has_higher_ballots)
+{
+    for (int is_leaderless = 0; is_leaderless < 2; is_leaderless++) {
+        struct cluster c;
+        fork_below_lost_ballots(&c, 3 * ORDERS, is_leaderless);
+        expect_orders_kept(&c);
+        client_check(client_open(&c, HOLDS), "EXISTS new0 order0", ":1\r\n");
+        cluster_deinit(&c);
+    }
+}
+
+TEST(a_history_that_ends_before_the_turn_of_the_lost_one_stops_and_both_are_kept)
+{
+    for (int is_leaderless = 0; is_leaderless < 2; is_leaderless++) {
+        struct cluster c;
+        fork_below_lost_ballots(&c, 1, is_leaderless);
+        for (uint32_t node = 0; node < 3; node++) {
+            assert_int_equal(group_is_forked(replica_on(&c, node)), node != HOLDS);
+            assert_int_equal(replica_on(&c, node)->shard->keys, 3 + (node == HOLDS ? ORDERS : 1));
+        }
+        cluster_deinit(&c);
+    }
+}
+
 TEST(a_forked_replica_outlasts_a_restart_a_split_and_its_replacement, CI)
 {
     struct cluster c;
