@@ -773,7 +773,6 @@ TEST(a_leader_that_is_short_of_memory_does_not_queue_the_rows_of_all_transaction
     client_check(admin, "EVAL \"redis.call('hset', 'big', 'f', ('x'):rep(400000)) return 1\" 0",
                  ":1\r\n");
     n->config.callbacks.resident_bytes = short_of_memory;
-    cluster_run(&c, 1); /* The bound below holds only in some phases of the timers. */
     cluster_set_bandwidth(&c, NULL, NULL, 20 * VALUE_BYTES);
     for (int i = 0; i < READERS; i++) client_check(pool[i] = client_open(&c, 1), "BEGIN", OK);
     for (int i = 0; i < READERS; i++) client_sendf(pool[i], "HSTRLEN big f");

@@ -131,12 +131,13 @@ size_t credit_available(const struct request *r)
 bool credit_is_backed_up(const struct request *r)
 {
     const struct peer *p = r->origin.conn ? node_peer(r->node, r->origin.node) : NULL;
-    if (!p) return false;
     uint64_t budget = r->node->config.budget_bytes;
+    if (!p || budget_has(r->node, budget / HEADROOM_DIVISOR)) return false;
     size_t unsent_bytes =
         p->in_frames.size + p->in_chunker.queued_bytes + io_conn_backlog(r->origin.conn);
-    return unsent_bytes > budget / BACKLOG_DIVISOR &&
-           !budget_has(r->node, budget / HEADROOM_DIVISOR);
+    LIST_FOR_EACH (struct request, other, &r->node->router.evaluated, link)
+        if (other->origin.node == r->origin.node) unsent_bytes += other->reply.size;
+    return unsent_bytes > budget / BACKLOG_DIVISOR;
 }
 
 void credit_request(struct request *r)
