@@ -56,9 +56,9 @@ static void on_evaluation(void *ctx, const struct node_evaluation *e)
 {
     struct member *m = ctx;
     struct node_evaluation copy = *e;
-    /* A node with an erased disk repeats transaction ids. No group ever sees them, because the node
-     * cannot rejoin, but it still answers requests that need no group. */
-    if (m->damaged && !node_is_active(m->node)) copy.txn.seq += (uint64_t)m->start_count << 48;
+    /* A node repeats its transaction ids if its disk is erased. No group sees those of a node that
+     * is not active, but it still answers requests that need no group. */
+    if (!node_is_active(m->node)) copy.txn.seq += (uint64_t)m->start_count << 48;
     if (world_dead(m->s->w, m->host)) return;
     if (e->site == EVALUATION_AT_FOLLOWER) client_pools_count_index_read(m->s, e->conn);
     changed_keys_check(m->s, &m->s->changed_keys, e);

@@ -1,5 +1,6 @@
 #include "sim/faults/loss_episode.h"
 #include "node/fake_backup.h"
+#include "node/groups/repair_source.h"
 #include "node/groups/scrub.h"
 #include "redis/command/command.h"
 #include "redis/protocol/reply_parse.h"
@@ -173,17 +174,23 @@ static bool is_known_everywhere(struct loss_episode *l)
     return is_known || !is_corrupt_anywhere(s);
 }
 
-/* A node's own disk is a current backup of the rows in its bad blocks, but not of its holes. */
+/* A node's own disk is a current backup of the rows in its bad blocks, but not of its holes. It
+ * gets the repaired rows with a flush, for which the backup must not make the repair wait. */
 static bool is_repaired(struct loss_episode *l)
 {
     struct sim *s = l->pool.s;
     bool is_done = true;
     for (struct member *m = s->member; m < s->member + s->nodes; m++) {
         if (m->state != MEMBER_UP) continue;
-        bool has_holes = false;
-        for (uint32_t i = 0; i < m->node->group_count; i++)
-            has_holes |= m->node->group[i]->shard && !replica_is_whole(m->node->group[i]);
         world_enter(s->w, m->host);
+        node_begin_event(m->node);
+        bool has_holes = false;
+        for (uint32_t i = 0; i < m->node->group_count; i++) {
+            struct group *g = m->node->group[i];
+            if (!g->shard || replica_is_whole(g)) continue;
+            has_holes = true;
+            if (layers_has_unflushed_fill(g->shard->layers)) repair_flush(g);
+        }
         if (!m->node->replicas.repairs && engine_mem_is_corrupt(m->disk)) node_scrub(m->node);
         if (l->uses_backup && !has_holes) fake_backup_answer(m->node, m->disk, UINT64_MAX);
         world_leave(s->w, m->host);

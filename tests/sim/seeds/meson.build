@@ -9,7 +9,7 @@ sim_runs += {
   'seeds 11 to 18': [['ci'], '--seed 11 --seeds 8'],
   'seeds 19 to 25': [['ci'], '--seed 19 --seeds 7'],
   'seeds 1 to 10': [['verify'], '--seeds 10'],
-  'group ids beyond 16,384': [['verify'], '--mode reshape --seed 9 --seeds 4 --ticks 10000 --require group_positions_reused'],
+  'group ids beyond 16,384': [['verify'], '--mode reshape --seeds 8 --ticks 10000 --require group_positions_reused'],
   'node ids beyond 255': [['verify'], '--mode replace --seeds 6 --ticks 10000 --require node_positions_reused'],
   'slow heartbeats': [['verify'], '--mode large --seeds 2 --ticks 3000 --require slow_heartbeats'],
   '70 nodes': [['verify'], '--mode wide --seed 2 --ticks 2000 --require leaders_above_191'],
