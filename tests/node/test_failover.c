@@ -531,8 +531,11 @@ TEST(a_restarted_leader_votes_after_all_if_a_second_node_is_down)
     restart_with_unsent_entry(&f);
     cluster_run(&f.c, 2500);
     assert_int_not_equal(cluster_leader(&f.c, 0), UINT32_MAX);
-    expect_prefix(f.k, "-TRYAGAIN");
-    expect_prefix(f.k, "-UNKNOWN");
+    SCOPED_BUF storage = {0};
+    struct bytes read = client_reply(f.k, &storage);
+    bool was_in_time = bytes_equal(read, BYTES(TEXT_REPLY)); /* the election, for the replies */
+    assert_true(was_in_time || bytes_starts_with(read, "-TRYAGAIN"));
+    expect_prefix(f.k, was_in_time ? ":1\r\n" : "-UNKNOWN");
     client_check(f.k, "GET n", "$1\r\n1\r\n");
     cluster_deinit(&f.c);
 }

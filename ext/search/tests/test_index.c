@@ -664,7 +664,7 @@ TEST(a_small_database_is_indexed_within_milliseconds)
     set_up(&f, 3, GROUPS, 0);
     add_documents(&f, "d:", 100), add_documents(&f, "other:", 100);
     client_check(f.k, CREATE, OK);
-    cluster_run(&f.c, 30);
+    cluster_run(&f.c, 60); /* a leader may learn of the index only with a heartbeat */
     assert_true(check_now(&f));
     assert_int_equal(info_number(&f, "num_docs"), 100);
     tear_down(&f);
