@@ -2,6 +2,7 @@
  * the WAL and release replies. */
 #include "node/coordinator/commit/txn_commit.h"
 #include "node/cluster/address.h"
+#include "node/cluster/map_renewal.h"
 #include "node/cluster/reconnect_check.h"
 #include "node/cluster/invariants.h"
 #include "node/core/feature.h"
@@ -126,6 +127,7 @@ void node_on_timer(struct timer *a)
     health_rebalance_leaders(n);
     update_rates(n);
     ring_tick(n);
+    map_renewal_tick(n);
     load_report_tick(n);
     if (!node_awaits_upgrade(n)) placement_driver_tick(n);
     seeds_tick(n);

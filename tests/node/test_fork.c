@@ -344,3 +344,38 @@ TEST(the_cluster_map_of_a_lost_history_does_not_hide_later_changes, CI)
         cluster_deinit(&c);
     }
 }
+
+/* The forked node has a group that exists nowhere else, and the others may have reused its id. */
+TEST(all_slots_are_served_although_a_split_was_lost, CI)
+{
+    for (uint32_t round = 0; round < 4; round++) {
+        bool reuses_id = round % 2;
+        struct cluster c;
+        start(&c);
+        split(&c, 0), split(&c, 1);
+        cluster_kill(&c, LAGS);
+        cluster_run(&c, 2000);
+        cluster_copy_disk(&c, FORGETS);
+        struct client *k = client_open(&c, FORGETS);
+        client_sendf(k, "SYNOD GROUP SPLIT %u", round / 2);
+        client_expect(k, ":3\r\n");
+        cluster_run(&c, 5000);
+        write_all(&c, FORGETS, "SET order", "v", ORDERS);
+        cut_power(&c, FORGETS), cut_power(&c, HOLDS);
+        cluster_restore_disk(&c, FORGETS);
+        go_on_without_holder(&c);
+        write_all(&c, LAGS, "SET new", "v", ORDERS);
+        if (reuses_id) split(&c, 2);
+        cluster_start(&c, HOLDS);
+        cluster_run(&c, 10'000);
+        const struct group *lost = group_find(c.member[HOLDS].node, 3);
+        assert_true(lost->shard->keys > 0);
+        assert_int_equal(group_is_forked(lost), reuses_id);
+        for (uint32_t node = 0; node < 3; node++) {
+            write_all(&c, node, "SET new", "w", ORDERS);
+            client_check(client_open(&c, node), "DBSIZE", ":40\r\n");
+        }
+        client_check(client_open(&c, LAGS), "SYNOD GROUP SPLIT 1", ":4\r\n");
+        cluster_deinit(&c);
+    }
+}

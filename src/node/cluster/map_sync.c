@@ -19,7 +19,6 @@
 #include "node/core/rtt.h"
 #include "node/cluster/zones.h"
 #include "node/core/settings.h"
-#include "node/replica/fork.h"
 #include "base/advice.h"
 #include "base/array.h"
 #include "base/assert.h"
@@ -740,43 +739,6 @@ static bool raise_version(struct node *n)
     return true;
 }
 
-/* If group 0 has lost changes of the map, the copies that have them ignore all new rows up to the
- * same epoch. The leader's own copy shows that once it is ahead of the group. A forked member's
- * copy may differ without being ahead. */
-static bool needs_renewal(struct node *n)
-{
-    struct map_sync_state *map = &n->cluster.map;
-    bool has_fork = group_has_forked_member(n->group[0]);
-    map->is_renewed &= has_fork;
-    bool is_ahead = map->stored_epoch && n->ring.epoch > map->stored_epoch;
-    return n->group[0]->leading && (is_ahead || (has_fork && !map->is_renewed));
-}
-
-static void on_renew_reply(void *ctx, struct parsed_reply result)
-{
-    struct node *n = ctx;
-    n->cluster.map.request_pending = false;
-    n->cluster.map.is_renewed = !result.failure;
-}
-
-static void renew(struct node *n)
-{
-    char text[24];
-    SCOPED_BUF rows = {};
-    struct ring_row row;
-    struct bytes arg[4] = {BYTES("RENEW"), number_text(text, (int64_t)n->ring.epoch)};
-    uint32_t count = 2;
-    ring_put_rows(n, 0, &rows);
-    for (struct reader r = reader_of(buf_bytes(&rows)); reader_remaining(&r);) {
-        struct bytes one = reader_blob(&r);
-        if (ring_row_decode(one, &row) &&
-            (row.type == RING_ROW_USERS || row.type == RING_ROW_PARAMETERS))
-            arg[count++] = one;
-    }
-    n->cluster.map.request_pending = true;
-    ring_send_command(n, arg, count, on_renew_reply, n);
-}
-
 void ring_tick(struct node *n)
 {
     struct map_sync_state *map = &n->cluster.map;
@@ -792,8 +754,6 @@ void ring_tick(struct node *n)
             n->group[0]->leading && n->identity.node_count && propose_first_map(n);
     else if (node_awaits_upgrade(n))
         n->cluster.map.request_pending = raise_version(n);
-    else if (needs_renewal(n))
-        renew(n);
     else if (!own_row_is_current(n, node_row(n, n->identity.node))) {
         n->cluster.map.request_pending = true;
         register_self(n);

@@ -1,7 +1,7 @@
 /* Creates and frees the peers, and visits them periodically: to send the states of this node's
  * replicas, to dial them, and to disconnect those that are silent. */
 #include "node/cluster/transport.h"
-#include "node/replica/fork.h"
+#include "node/groups/forks.h"
 #include "node/groups/repair.h"
 #include "node/cluster/relay.h"
 #include "node/cluster/sickness.h"

@@ -26,7 +26,7 @@
  * The shard layer ingests the rows on the receiver (shard/snapshot.h). The receiver's
  * acceptor keeps voting meanwhile. A witness needs only the header. */
 #include "node/cluster/cluster.h"
-#include "node/replica/fork.h"
+#include "node/groups/forks.h"
 #include "node/cluster/invariants.h"
 #include "node/core/pace.h"
 #include "node/core/rtt.h"

@@ -1,6 +1,7 @@
 #include "node/groups/groups.h"
 #include "base/assert.h"
 #include "base/mem.h"
+#include "node/groups/forks.h"
 
 #include <stdlib.h>
 
@@ -181,9 +182,10 @@ void groups_update_routes(struct node *n)
         const struct group *g = n->group[i];
         if (g->row.state == RING_GROUP_SERVING) route_slots(g, g->row.slot_lo, g->row.slot_hi);
     }
+    bool has_fork = fork_overlaps(n, 0, SLOT_COUNT); /* its splits may belong to a lost history */
     for (uint32_t i = 0; i < n->group_count; i++) {
         const struct group *g = n->group[i];
-        if (group_is_ahead_of_map(g))
+        if (group_is_ahead_of_map(g) && (g->leading || !has_fork))
             route_slots(g, g->slot_lo, g->slot_hi);
         else
             route_slots(g, g->claim.slot_lo, g->claim.slot_hi);

@@ -16,39 +16,6 @@ static struct mark mark_of(uint32_t group, uint16_t replica)
     return m;
 }
 
-bool fork_overlaps(const struct node *n, uint16_t lo, uint16_t hi)
-{
-    for (uint32_t i = 0; i < n->group_count; i++) {
-        const struct group *g = n->group[i];
-        if (group_is_forked(g) && g->slot_lo < hi && lo < g->slot_hi) return true;
-    }
-    return false;
-}
-
-bool fork_excludes_node(const struct group *g)
-{
-    if (g->px) return group_is_forked(g);
-    return g->row.state == RING_GROUP_SERVING &&
-           paxos_config_member(&g->row.config, g->node->identity.node) >= 0 &&
-           fork_overlaps(g->node, g->row.slot_lo, g->row.slot_hi);
-}
-
-/* Its node reports a suspect replica without an id. */
-bool group_member_is_forked(const struct group *g, uint16_t node)
-{
-    if (node == g->node->identity.node) return fork_excludes_node(g);
-    for (const struct group_peer *gp = g->peer; gp < g->peer + GROUP_PEERS; gp++)
-        if (gp->node == node) return gp->suspect && !gp->replica;
-    return false;
-}
-
-bool group_has_forked_member(const struct group *g)
-{
-    for (int i = 0; i < g->config.count; i++)
-        if (group_member_is_forked(g, g->config.member[i].node)) return true;
-    return false;
-}
-
 /* Without the file, as on a full disk, the replica finds the difference again after a restart. */
 void fork_on_halted(struct group *g)
 {

@@ -14,13 +14,8 @@
     return g->broken && g->px && paxos_is_forked(g->px);
 }
 
-/* Returns true if a forked replica on this node has some of the slots [lo, hi). */
-[[nodiscard]] bool fork_overlaps(const struct node *n, uint16_t lo, uint16_t hi);
-/* Returns true if this node is a member of the group, but cannot take part because of a forked
- * replica: that of the group, or one from which the group has split off. */
-[[nodiscard]] bool fork_excludes_node(const struct group *g);
-/* Likewise for any member, as far as this node knows. Such a member counts as unreachable and as
- * gone, although its node runs. */
+/* Returns true if a forked replica keeps this member from taking part (groups/forks.h), as far as
+ * this node knows. Such a member counts as unreachable and as gone, although its node runs. */
 [[nodiscard]] bool group_member_is_forked(const struct group *g, uint16_t node);
 [[nodiscard]] bool group_has_forked_member(const struct group *g);
 

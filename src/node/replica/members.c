@@ -218,6 +218,23 @@ void group_hand_over_to_best(struct group *g)
     if (best) group_hand_over(g, best);
 }
 
+/* Its node reports a suspect replica without an id. */
+bool group_member_is_forked(const struct group *g, uint16_t node)
+{
+    if (node == g->node->identity.node)
+        return g->px ? group_is_forked(g) : g->report.sent.suspect && !g->report.sent.replica;
+    for (const struct group_peer *gp = g->peer; gp < g->peer + GROUP_PEERS; gp++)
+        if (gp->node == node) return gp->suspect && !gp->replica;
+    return false;
+}
+
+bool group_has_forked_member(const struct group *g)
+{
+    for (int i = 0; i < g->config.count; i++)
+        if (group_member_is_forked(g, g->config.member[i].node)) return true;
+    return false;
+}
+
 bool group_member_is_reachable(const struct group *g, uint16_t node)
 {
     return (node == g->node->identity.node || node_is_reachable(g->node, node)) &&

@@ -528,29 +528,47 @@ static void collect_node(void *ctx, const struct ring_node *n)
     buf_append(ctx, n, sizeof *n);
 }
 
-/* MAP RENEW epoch row...: writes the nodes, users and settings again, with an epoch above `epoch`,
- * so that they replace those of a history that group 0 has lost. Each `row` is the sender's copy of
- * the users or the parameters, and stands in for a stored one that is absent. The groups' rows
- * stay, because the groups may have made the lost changes. */
+/* Returns the row to write, or nullptr. A group may have made a change that group 0 has lost, so a
+ * newer copy of its row stays. A copy with the epoch 0 is a correction by the slots' leader, and
+ * wins unless its id now belongs to other slots. */
+static struct ring_row *renewed_row(struct ring_row *copy, struct ring_row *stored)
+{
+    if (copy->type != RING_ROW_GROUP) return stored ? stored : copy;
+    if (copy->group.epoch)
+        return stored && copy->group.epoch <= stored->group.epoch ? stored : nullptr;
+    if (!stored || stored->group.id < copy->group.id) return copy;
+    bool is_same =
+        stored->group.id == copy->group.id && stored->group.slot_lo == copy->group.slot_lo;
+    return is_same && !ring_is_merged_away(&stored->group) ? copy : stored;
+}
+
+/* MAP RENEW epoch row...: writes the map again, with an epoch above `epoch`, so that it replaces
+ * that of a history which group 0 has lost. The rows are the sender's copies of the users, the
+ * parameters and the groups. */
 static void map_renew(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct map_change c;
-    struct ring_row copy[2], stored;
+    struct ring_row row, stored;
     SCOPED_BUF nodes = {};
     int64_t epoch;
     if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &epoch)) return;
-    uint32_t count = a->count - 4;
-    if (epoch < 0 || count > COUNT_OF(copy)) return reply_error(out, ERR_SYNTAX);
-    for (uint32_t i = 0; i < count; i++) {
-        if (!ring_row_decode(a->v[4 + i], &copy[i]) ||
-            (copy[i].type != RING_ROW_USERS && copy[i].type != RING_ROW_PARAMETERS))
+    if (epoch < 0) return reply_error(out, ERR_SYNTAX);
+    for (uint32_t i = 4; i < a->count; i++)
+        if (!ring_row_decode(a->v[i], &row) ||
+            (row.type != RING_ROW_USERS && row.type != RING_ROW_PARAMETERS &&
+             row.type != RING_ROW_GROUP))
             return reply_error(out, ERR_BAD_ROW);
-        if (map_get_row(v, copy[i].type, 0, &stored) == ROW_MISS) return;
-    }
     if (!map_visit(v, &(struct map_visitor){.node = collect_node, .ctx = &nodes})) return;
     c.settings.epoch = u64_max(c.settings.epoch, (uint64_t)epoch);
-    for (uint32_t i = 0; i < count; i++)
-        map_put_row(&c, map_get_row(v, copy[i].type, 0, &stored) == ROW_FOUND ? &stored : &copy[i]);
+    for (uint32_t i = 4; i < a->count; i++) {
+        (void)ring_row_decode(a->v[i], &row);
+        uint32_t id = row.type == RING_ROW_GROUP ? row.group.id : 0;
+        auto found = map_get_row(v, row.type, id, &stored);
+        if (found == ROW_MISS) return;
+        struct ring_row *renewed = renewed_row(&row, found == ROW_FOUND ? &stored : nullptr);
+        if (renewed) map_put_row(&c, renewed);
+        if (id < RING_GROUPS_MAX && id >= c.settings.next_group) c.settings.next_group = id + 1;
+    }
     for (size_t at = 0; at < nodes.size; at += sizeof(struct ring_node))
         map_put_node(&c, (const struct ring_node *)(const void *)(nodes.data + at));
     map_change_end(&c);

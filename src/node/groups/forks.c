@@ -1,0 +1,30 @@
+#include "node/groups/forks.h"
+
+bool fork_overlaps(const struct node *n, uint16_t lo, uint16_t hi)
+{
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        const struct group *g = n->group[i];
+        if (group_is_forked(g) && g->slot_lo < hi && lo < g->slot_hi) return true;
+    }
+    return false;
+}
+
+bool fork_excludes_node(const struct group *g)
+{
+    if (g->px) return group_is_forked(g);
+    return g->row.state == RING_GROUP_SERVING &&
+           paxos_config_member(&g->row.config, g->node->identity.node) >= 0 &&
+           fork_overlaps(g->node, g->row.slot_lo, g->row.slot_hi);
+}
+
+/* A group's first slot never changes, so the id must have been given out in both histories. */
+void fork_halt_namesakes(struct node *n)
+{
+    if (!fork_overlaps(n, 0, SLOT_COUNT)) return;
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        struct group *g = n->group[i];
+        if (g->px && g->shard && !group_is_forked(g) && g->row.state == RING_GROUP_SERVING &&
+            g->slot_lo != g->row.slot_lo)
+            group_step(g, &(struct paxos_event){.type = PAXOS_EV_FORKED});
+    }
+}
