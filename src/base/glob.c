@@ -1,17 +1,18 @@
 #include "base/glob.h"
 
 /* Matches `c` against the [class] whose '[' is at *p, and advances *p to the last byte of the
- * class. As in Redis, ']' ends the class, a backslash escapes, and a range may be reversed. */
+ * class. As in Redis, ']' ends the class, a range may be reversed, and an escaped byte is only
+ * itself. */
 static bool glob_class(struct bytes pat, size_t *p, uint8_t c, bool nocase)
 {
     size_t i = *p + 1;
     bool negate = i < pat.size && pat.data[i] == '^', hit = false;
     if (negate) i++;
     for (; i < pat.size && pat.data[i] != ']'; i++) {
-        uint8_t lo = pat.data[i], hi;
-        if (lo == '\\' && i + 1 < pat.size) lo = pat.data[++i];
-        hi = lo;
-        if (i + 2 < pat.size && pat.data[i + 1] == '-') {
+        uint8_t lo = pat.data[i], hi = lo;
+        if (lo == '\\' && i + 1 < pat.size) {
+            lo = hi = pat.data[++i];
+        } else if (i + 2 < pat.size && pat.data[i + 1] == '-') {
             hi = pat.data[i + 2];
             i += 2;
         }

@@ -66,6 +66,9 @@ TEST(globs_match_as_in_redis)
         {"", "", true},
         {"", "a", false},
         {"[", "[", false},
+        {"[\\.-_]", "A", false},
+        {"[\\.-_]", "-", true},
+        {"[a-z\\_-]x", "-x", true},
     };
     for (size_t i = 0; i < sizeof row / sizeof *row; i++)
         assert_int_equal(bytes_glob(bytes_str(row[i].pattern), bytes_str(row[i].text), false),

@@ -339,6 +339,7 @@ def keys(w):
         lambda: [b"RENAMENX", k(), k()],
         lambda: [b"COPY", k(), k()] + w.options([[b"REPLACE"], [b"DB", b"0"], [b"junk"], [b"DB", b"x"]], 2),
         lambda: [b"KEYS", w.one([b"*", b"h?", b"[a-c]", b"nothing", b"\\{t*", b"[^a]"])],
+        lambda: [b"KEYS", b"[" + b"".join(w.some(lambda: w.one([b"a", b"c", b"h", b"-", b"-", b"\\", b"^", b"]", b"*", b"?"]), 7))],
         lambda: [b"DBSIZE"],
         lambda: [b"OBJECT", w.one([b"REFCOUNT", b"junk", b"ENCODING"]), k()],
         lambda: [b"GETDEL", k()],
