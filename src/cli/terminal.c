@@ -1,5 +1,6 @@
 #include "cli/terminal.h"
 
+#include <stdio.h>
 #include <string.h>
 #include <utf8proc.h>
 
@@ -8,6 +9,18 @@ size_t terminal_printable_size(struct bytes text)
     utf8proc_int32_t code;
     utf8proc_ssize_t size = utf8proc_iterate(text.data, (utf8proc_ssize_t)text.size, &code);
     return size > 0 && utf8proc_category(code) != UTF8PROC_CATEGORY_CC ? (size_t)size : 0;
+}
+
+void terminal_print_value(struct bytes value)
+{
+    for (size_t at = 0, size; at < value.size; at += size ? size : 1) {
+        size = terminal_printable_size(bytes_of(value.data + at, value.size - at));
+        if (size)
+            fwrite(value.data + at, 1, size, stdout);
+        else
+            printf("\\x%02x", value.data[at]);
+    }
+    putchar('\n');
 }
 
 /* A password may contain '/' and '@', so the credentials end at the last '@' of the word. */

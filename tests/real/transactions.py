@@ -212,6 +212,9 @@ def trace_and_explain_show_the_phases_of_a_transaction(env):
     pushed = run([c.synod, "explain", "--at", f"{n.host}:{n.port}", "RPUSH", "list", *["x"] * 200]).stdout
     expect(pushed.endswith("reply: (integer) 200\n"), "explain dropped arguments:", pushed)
     k = n.conn()
+    k.pipeline([("SET", "comment", "caf\u00e9\x1b[2J\n\u009b\0")])
+    shown = run([c.synod, "explain", "--at", f"{n.host}:{n.port}", "GET", "comment"]).stdout
+    expect(shown.endswith("reply: caf\u00e9\\x1b[2J\\x0a\\xc2\\x9b\\x00\n"), shown)
     received = k.pipeline([("MULTI",), ("INCR", keys[0]), ("INCR", keys[1]), ("TRACE", "EXEC")])[-1]
     expect(received[-1] == [2, 2] and received[0].startswith(b"transaction over 2 groups"), received)
 

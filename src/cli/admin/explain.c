@@ -4,6 +4,7 @@
 #include "cli/commands.h"
 #include "cli/options.h"
 #include "cli/request.h"
+#include "cli/terminal.h"
 #include "cli/admin/trace_diagram.h"
 
 #include <stdio.h>
@@ -31,8 +32,8 @@ static void print_reply(const struct client_reply *r, int depth)
         }
         break;
     default:
-        printf("%s%.*s\n", r->type == CLIENT_ERROR ? "(error) " : "", (int)r->text.size,
-               (const char *)r->text.data);
+        if (r->type == CLIENT_ERROR) printf("(error) ");
+        terminal_print_value(r->text);
     }
 }
 
@@ -44,7 +45,7 @@ static void print_path(const struct client_reply *r, const char *name, bool as_t
     else
         for (size_t i = 0; i + 1 < r->count; i++) {
             struct bytes line = (as_text ? &r->items[i] : client_field(&r->items[i], "text"))->text;
-            printf("%.*s\n", (int)line.size, (const char *)line.data);
+            terminal_print_value(line);
         }
 }
 
