@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "cli/completion.h"
 #include "cli/options.h"
+#include "cli/server/command_line.h"
 #include "worker/fork_server.h"
 
 #include <errno.h>
@@ -182,6 +183,7 @@ int main(int argc, char **argv)
     if (strcmp(name, "lock") != 0) umask(S_IRWXG | S_IRWXO);
     signal(SIGPIPE, SIG_IGN); /* Report a closed connection as EPIPE instead of dying. */
 
+    if (strcmp(name, "server") == 0) argv = command_line_hide_secrets(argc, argv);
     int status = run(name, argc - 1, argv + 1);
     /* A node's output is its log. A line that was lost long ago does not make its shutdown fail. */
     bool is_log = strcmp(name, "server") == 0 && status == EXIT_DONE;

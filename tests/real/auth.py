@@ -27,6 +27,8 @@ def clients_and_the_cli_need_the_password(env):
     refused(["env", "SYNOD_PASSWORD=shut", *args], "WRONGPASS")
     run(["env", "SYNOD_PASSWORD=open sesame", env.synod, "export", os.path.join(env.dir, "all.rdb"), *args[2:]], check=True)
     expect("sesame" not in n.log_text(), n.log_text())
+    shown = pathlib.Path(f"/proc/{n.process.pid}/cmdline").read_text()
+    expect("--requirepass" in shown and "sesame" not in shown, shown)
 
 
 @scenario(backends=("epoll",), real_timers=True)

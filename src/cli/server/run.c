@@ -11,6 +11,7 @@
 #include "cli/server/quarantine.h"
 #include "cli/server/bugs.h"
 #include "cli/server/cgroup.h"
+#include "cli/server/command_line.h"
 #include "cli/server/encryption.h"
 #include "cli/server/fetch.h"
 #include "cli/server/host_file.h"
@@ -184,17 +185,9 @@ static void lane_removed(void *ctx, const char *why)
  * Returns only on failure. */
 static void reexec(void)
 {
-    static char line[1 << 16];
-    char *argv[1024];
-    int argc = 0;
     if (*lane_prefix) _exit(EXIT_DONE);
-    FILE *f = fopen("/proc/self/cmdline", "r");
-    size_t size = f ? fread(line, 1, sizeof line - 1, f) : 0;
-    for (size_t at = 0; at < size && argc < 1023; at += strlen(line + at) + 1)
-        argv[argc++] = line + at;
-    argv[argc] = NULL;
     fflush(NULL);
-    if (argc) (void)execv("/proc/self/exe", argv);
+    command_line_execute_again();
 }
 
 static void restart(void *ctx, const char *why)

@@ -1,0 +1,45 @@
+#include "cli/server/command_line.h"
+#include "base/array.h"
+#include "base/bytes.h"
+#include "base/mem.h"
+
+#include <string.h>
+#include <unistd.h>
+
+/* The parser of the options changes `in_use`. Both last as long as the process. */
+static char **original, **in_use;
+
+static char **copy_of(int argc, char **argv)
+{
+    char **copy = mem_zalloc((size_t)(argc + 1) * sizeof *copy);
+    for (int i = 0; i < argc; i++) copy[i] = mem_strdup(argv[i]);
+    return copy;
+}
+
+/* Some are directives of Redis, which the server accepts and ignores. */
+static bool is_secret(struct bytes option)
+{
+    static const char *const names[] = {"--requirepass",       "--acl-users",
+                                        "--masterauth",        "--primaryauth",
+                                        "--tls-key-file-pass", "--tls-client-key-file-pass"};
+    for (size_t i = 0; i < COUNT_OF(names); i++)
+        if (bytes_equal_nocase(option, names[i])) return true;
+    return false;
+}
+
+char **command_line_hide_secrets(int argc, char **argv)
+{
+    original = copy_of(argc, argv), in_use = copy_of(argc, argv);
+    for (int i = 1; i < argc; i++) {
+        size_t size = strcspn(argv[i], "=");
+        if (!is_secret(bytes_of(argv[i], size))) continue;
+        char *value = argv[i][size] ? argv[i] + size + 1 : argv[i + 1];
+        if (value) memset(value, '*', strlen(value));
+    }
+    return in_use;
+}
+
+void command_line_execute_again(void)
+{
+    if (original) (void)execv("/proc/self/exe", original);
+}
