@@ -151,8 +151,7 @@ static bool is_one_log(const struct planner *p)
 static bool limit_by_txns(struct planner *p, char *error, size_t error_size)
 {
     uint64_t end_ts = UINT64_MAX, orphan_ts;
-    for (size_t i = 0; i < p->log_count; i++)
-        if (p->log[i]->end_ts < end_ts) end_ts = p->log[i]->end_ts;
+    for (size_t i = 0; i < p->log_count; i++) end_ts = u64_min(end_ts, p->log[i]->idle_until_ts);
     for (size_t i = 0; i < p->log_count; i++)
         if (!p->log[i]->is_whole && commit_ts_ms(p->log[i]->from_ts) >= commit_ts_ms(end_ts))
             limit(p, end_ts, RECOVERY_SHORT_LOG, p->log[i]->record.slot_lo);
@@ -196,7 +195,7 @@ static void limit_by_silence(struct planner *p)
     for (size_t i = 0; i < p->log_count; i++) {
         const struct survivor_replica *log = p->log[i];
         if ((commit_ts_ms(log->end_ts) < last_ms || ending_last > 1) && !is_complete(p, log))
-            limit(p, log->end_ts, RECOVERY_UNPROVEN, log->record.slot_lo);
+            limit(p, log->idle_until_ts, RECOVERY_UNPROVEN, log->record.slot_lo);
     }
 }
 
@@ -208,7 +207,7 @@ static bool find_cut(struct planner *p, char *error, size_t error_size)
         if (!c->log)
             limit(p, p->backup_ts, RECOVERY_NO_REPLICA, slot);
         else if (c->span.is_behind)
-            limit(p, c->span.to_ts, RECOVERY_BEHIND, slot);
+            limit(p, c->span.idle_until_ts, RECOVERY_BEHIND, slot);
     }
     if (p->plan->cut_ts <= p->backup_ts) return true;
     if (!limit_by_txns(p, error, error_size)) return false;

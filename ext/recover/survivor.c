@@ -232,6 +232,33 @@ static void chain(struct survivor_replica *r)
     if (first) memmove(r->log, r->log + first, r->count * sizeof *r->log);
     r->is_forked = fork_is_marked(r->survivor->io, r->record.group, r->record.replica);
     r->is_behind |= r->survivor->log_is_damaged || r->chosen > last || r->is_forked;
+    r->idle_until_ts = r->end_ts;
+}
+
+/* Call it when the scan of the WAL has stopped at damage. */
+static void note_intact_end(struct survivor_replica *r)
+{
+    for (size_t i = 0; i < r->count; i++) r->intact_ts = u64_max(r->intact_ts, r->log[i].ts);
+}
+
+static bool is_only_member(const struct survivor_replica *r)
+{
+    const struct paxos_config *c = (const struct paxos_config *)(const void *)r->configs.data;
+    for (size_t i = 0; i < r->configs.size / sizeof *c; i++)
+        if (c[i].count != 1 || c[i].member[0].replica != r->record.replica) return false;
+    return true;
+}
+
+/* A node appends its own proposals to the WAL in the order of their timestamps. The WAL before the
+ * damage therefore shows that a group without other members was idle, and has lost nothing then. */
+static void find_idle_groups(struct survivor *s)
+{
+    uint64_t ts = 0;
+    for (struct survivor_replica *r = s->replica; r && r < s->replica + s->count; r++)
+        if (is_only_member(r)) ts = u64_max(ts, r->intact_ts);
+    for (struct survivor_replica *r = s->replica; r && r < s->replica + s->count; r++)
+        if (is_only_member(r) && r->end_ts >= r->intact_ts)
+            r->idle_until_ts = u64_max(r->end_ts, ts);
 }
 
 /* The log of a split's child continues from the SPLIT entry, which only the parent has. */
@@ -282,6 +309,7 @@ bool survivor_open(struct survivor *s, char *error, size_t error_size)
     struct scan_sink sink = {.record = add_entry, .ctx = s};
     enum wal_open_result result = scan_run(&s->scan, s->io, s->keyring, &sink);
     s->log_is_damaged = result == WAL_E_CORRUPT || !s->scan.count;
+    for (uint32_t i = 0; s->log_is_damaged && i < s->count; i++) note_intact_end(&s->replica[i]);
     if (result == WAL_E_CORRUPT) result = scan_past_damage(&s->scan, &sink);
     if (result != WAL_OPENED) {
         snprintf(error, error_size, "%s", s->scan.message);
@@ -292,6 +320,7 @@ bool survivor_open(struct survivor *s, char *error, size_t error_size)
         if (!s->is_witness) find_unreadable(s, &s->replica[i].record);
     }
     for (uint32_t i = 0; i < s->count; i++) link_children(&s->replica[i]);
+    find_idle_groups(s);
     return true;
 }
 
@@ -322,11 +351,11 @@ bool survivor_has_rows(const struct survivor_replica *r, uint16_t slot)
 bool survivor_span_of(const struct survivor_replica *r, uint16_t slot, struct survivor_span *out)
 {
     bool found = has_slot(r, slot);
-    *out = (struct survivor_span){r->from_ts, r->end_ts, r->is_behind};
+    *out = (struct survivor_span){r->from_ts, r->end_ts, r->idle_until_ts, r->is_behind};
     for (size_t i = r->in_base; r->has_changes && i < r->count; i++) {
         const struct survivor_entry *e = &r->log[i];
         if (e->change.op == EFFECT_SPLIT && found && slot >= e->change.slot) {
-            *out = (struct survivor_span){out->from_ts, e->ts, true};
+            *out = (struct survivor_span){out->from_ts, e->ts, e->ts, true};
             break;
         }
         if (e->change.op != EFFECT_MERGE || found) continue;

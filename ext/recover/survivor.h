@@ -36,6 +36,8 @@ struct survivor_replica {
     struct survivor_entry *log;
     size_t count, capacity, in_base;
     uint64_t from_ts, end_ts;
+    uint64_t idle_until_ts;     /* the group had no entry in (end_ts, idle_until_ts] */
+    uint64_t intact_ts;         /* of its newest entry before any damage in the WAL */
     uint64_t chosen;            /* the highest position that the WAL records as chosen */
     struct paxos_id start, end; /* the entries at those timestamps, if they are known */
     /* struct paxos_config: the members of the base, and all later ones that the WAL has. */
@@ -82,7 +84,8 @@ bool survivor_has_rows(const struct survivor_replica *r, uint16_t slot);
 /* The part of a log that covers one slot: its entries in (from_ts, to_ts]. */
 struct survivor_span {
     uint64_t from_ts, to_ts;
-    bool is_behind; /* the slot may have had later entries */
+    uint64_t idle_until_ts; /* the slot had no entry in (to_ts, idle_until_ts] */
+    bool is_behind;         /* the slot may have had later entries */
 };
 /* Returns false if the replica never had the slot. */
 bool survivor_span_of(const struct survivor_replica *r, uint16_t slot, struct survivor_span *out);

@@ -67,7 +67,7 @@ static struct bank *bank_open(uint64_t seed, uint32_t nodes, uint32_t groups, bo
     for (int i = 0; i <= CLUSTER_MAX; i++) b->store[i] = object_memory_open(b->bucket);
     assert_true(setting_find(BYTES("backup-point-interval-ms"), &key));
     assert_true(setting_append(&key, BYTES("500"), &b->settings, NULL));
-    cluster_prepare(&b->c, nodes, groups, 3);
+    cluster_prepare(&b->c, nodes, groups, nodes == 1 ? 1 : 3);
     for (uint32_t i = 0; i < nodes; i++) {
         struct node_config *config = &b->c.member[i].config;
         config->backup_store = has_backup ? b->store[i] : NULL;
@@ -464,6 +464,25 @@ TEST(all_groups_are_cut_at_the_same_time_if_the_log_is_damaged)
     destroy(b, 1);
     struct audited o = recover(b);
     assert_true(o.is_possible && o.limit == RECOVERY_BEHIND && o.lost > 0);
+}
+
+TEST(an_idle_group_of_a_lone_node_does_not_cost_the_writes_before_the_damage)
+{
+    for (uint64_t seed = 0; seed < 4; seed++) {
+        struct bank *b = bank_open(seed, 1, 16, false, 1u << 20);
+        b->wants_one_time = true;
+        run_tellers(b, 60, true);
+        run_tellers(b, 50, false);
+        write_steps(b, 0, 6);
+        run_tellers(b, seed & 1 ? 30 : 0, true);
+        client_sendf(client_open(&b->c, 0), "SET marker 1");
+        run_tellers(b, 30, true);
+        cluster_kill(&b->c, 0);
+        world_each_file(b->c.w, 0, damage_marker, NULL);
+        destroy(b, 1);
+        struct audited o = recover(b);
+        assert_true(o.is_possible && o.limit == RECOVERY_BEHIND && o.steps_kept >= 5);
+    }
 }
 
 TEST(a_recovery_after_random_faults_is_consistent_and_has_all_of_the_backup, VERIFY)
