@@ -423,6 +423,20 @@ def the_command_can_be_repeated_after_a_crash_at_each_change_of_a_name(env):
     expect(crashes >= 12, crashes)
 
 
+@scenario(limit=120, backends=EPOLL, real_timers=True)
+def an_erasure_leaves_no_copy_from_an_abandoned_recovery(env):
+    c = seeded(env, False, nodes=1, groups=1)
+    (n,) = c.nodes
+    write(n, "private")
+    n.kill()
+    shutil.copytree(n.dir, copy := f"{env.dir}/copy")
+    run([env.synod, "recover", "--data", copy, "--apart", "--yes"], check=True)
+    shutil.copytree(f"{copy}/engine", f"{n.dir}/recovery.new/engine")  # as if it was interrupted
+    expect(count(serve(n), "private") == 100 and c.execute("FLUSHALL") == b"OK")
+    run([env.synod, "erase", "--at", f"{n.host}:{n.port}"], check=True)
+    expect(not (found := run(["grep", "-rl", "private", n.dir]).stdout), found)
+
+
 @scenario(limit=180, backends=EPOLL, real_timers=True)
 def a_full_disk_is_recovered_with_the_help_of_another_one(env):
     c = seeded(env, False, groups=1)

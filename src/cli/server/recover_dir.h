@@ -1,7 +1,8 @@
 /* Replaces the contents of a data directory for `synod recover`, so that a crash at any point loses
  * neither the old nor the new files.
  *
- *   recovery.new      The new files are being written. The old ones are untouched.
+ *   recovery.new      The new files are being written. The old ones are untouched, and a node that
+ *                     starts on them deletes the new ones.
  *   recovery.ready    The new files are durable, and the old ones are moving to recovery.old.
  *   recovery.placing  The new files are moving up. recovery.old then becomes aside-recovery-N.
  *

@@ -676,11 +676,24 @@ static struct node_config node_config_of(struct server *s, struct server_options
         .callbacks.resident_bytes = resident};
 }
 
+/* No erasure would find this copy of the data. Its sources were only read, so nothing is lost. */
+static bool discard_abandoned_recovery(const char *dir, char *error, size_t error_size)
+{
+    int failed = recover_dir_discard(dir);
+    if (failed)
+        snprintf(error, error_size,
+                 "cannot delete '%s/recovery.new', which an interrupted `synod recover` has left: "
+                 "%s; delete it, and start the node again",
+                 dir, strerror(-failed));
+    return !failed;
+}
+
 static bool server_open(struct server *s, struct server_options *o, char *error, size_t error_size)
 {
     if (!bugs_init(&s->bugs, o->command_fault, log_line, error, error_size)) return false;
     uint64_t memory = o->lanes.count ? o->memory : memory_budget(o);
     if (!open_host_and_engine(s, o, memory, error, error_size) ||
+        !discard_abandoned_recovery(o->data_dir, error, error_size) ||
         !io_threads_configure(s, o, memory, error, error_size))
         return false;
     seeds_format(o, s->seeds, sizeof s->seeds);
