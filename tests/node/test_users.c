@@ -227,8 +227,8 @@ TEST(an_acl_file_may_name_commands_of_a_later_redis)
     c.member[0].config.callbacks.users_file = read_users;
     c.member[0].config.callbacks.log_line = keep_warning;
     restart_with_users(&c,
-                       "\nuser u on nopass ~* +get +@later +config|later (-HIMPORT|set)\n# -no");
-    assert_non_null(strstr(last_warning, "line 2 of the ACL file: the rule '(-HIMPORT|set)'"));
+                       "\nuser u on nopass ~* +get +@later +config|later (+HIMPORT|set)\n# -no");
+    assert_non_null(strstr(last_warning, "line 2 of the ACL file: the rule '(+HIMPORT|set)'"));
     struct client *admin = client_open(&c, 0), *k = client_open(&c, 0);
     client_check(admin, "ACL LOAD\r\nACL SETUSER u +strlen", OK OK);
     expect_prefix(admin, "ACL SETUSER u -flushal", "-ERR Error in ACL SETUSER modifier '-flushal'");
@@ -236,12 +236,18 @@ TEST(an_acl_file_may_name_commands_of_a_later_redis)
         users_text = invalid[i];
         expect_prefix(admin, "ACL LOAD", "-ERR Error in ACL SETUSER modifier");
     }
+    static const char *const misspelled[] = {"user u +@all -flushal", "user u +@all -config|sett",
+                                             "user u (-FLUSHAL +@all)", "user u (+@all -flushal)"};
+    for (size_t i = 0; i < sizeof misspelled / sizeof *misspelled; i++) {
+        users_text = misspelled[i];
+        expect_prefix(admin, "ACL LOAD", "-ERR The rule '");
+    }
     client_check(k, "AUTH u any\r\nGET a", OK "$-1\r\n");
     expect_prefix(k, "SET a 1", "-NOPERM");
     expect_prefix(k, "CONFIG GET port", "-NOPERM");
     SCOPED_BUF list = {0};
     client_sendf(admin, "ACL LIST");
-    assert_true(bytes_glob(BYTES("* -himport|set)*"), client_reply(admin, &list), false));
+    assert_true(bytes_glob(BYTES("* +himport|set)*"), client_reply(admin, &list), false));
     cluster_deinit(&c);
 }
 

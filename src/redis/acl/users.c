@@ -112,13 +112,25 @@ static bool set_user(struct users *all, struct bytes name, struct bytes rules, s
     return size <= USER_TEXT_MAX || FAIL("The user's ACL rules exceed the limit of 32 KiB");
 }
 
+/* A misspelled denial would leave the command allowed. */
+static bool check_denials(struct bytes rules, struct buf *error)
+{
+    for (struct bytes word; user_next_unknown_rule(&rules, &word);)
+        if (word.data[word.data[0] == '('] == '-')
+            return FAIL("The rule '%.*s' denies an unknown command; correct it, or remove it if "
+                        "synod has no such command",
+                        (int)word.size, word.data);
+    return true;
+}
+
 static bool load_line(struct users *all, struct bytes line, struct map *named, struct buf *error)
 {
     struct bytes word, name;
     if (!user_next_word(&line, &word) || word.data[0] == '#') return true;
     if (!bytes_equal(word, BYTES("user")) || !user_next_word(&line, &name))
         return FAIL("Invalid line in the ACL file; expected: user NAME RULE ...");
-    if (!set_user(all, name, BYTES("reset"), error) || !set_user(all, name, line, error))
+    if (!set_user(all, name, BYTES("reset"), error) || !set_user(all, name, line, error) ||
+        !check_denials(line, error))
         return false;
     struct user *u = users_find(all, name);
     if (map_get(named, u->id)) return FAIL("Duplicate user '%s'", u->name);
