@@ -36,9 +36,10 @@
       "Bring back the other nodes. This node then rejoins by itself, and copies their data " \
       "(docs/how-to/recover.md).") \
     X(WRITES_LOST, TOLERANCE, OWN, \
-      "Stop the node, move its data directory away and keep it, and start the node with an empty " \
-      "one. Then export the lost writes from the old directory, and find the disk that has lost " \
-      "them (docs/how-to/rescue.md#rescue-lost-writes).") \
+      "If a group has no leader, use `synod recover`. Otherwise stop the node, move its data " \
+      "directory away and keep it, and start the node with an empty one. Then export the lost " \
+      "writes from the old directory, and find the disk that has lost them " \
+      "(docs/how-to/rescue.md#rescue-lost-writes).") \
     X(ADDRESS_UNPROVEN, TOLERANCE, OWN, \
       "If this machine is a copy, stop it (docs/how-to/recover.md#cloned-machines). Only if it " \
       "is the original at a new address, restart it with `--moved-from`. Otherwise make the " \
