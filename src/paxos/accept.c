@@ -375,7 +375,7 @@ void follower_commit(struct step_ctx *t, uint64_t chosen)
     if (px->chosen < chosen && px->chosen < limit) px->busy_at = t->now;
     while (px->chosen < chosen && px->chosen < limit) {
         if (!history_continues_with(px, log_window_entry(px, px->chosen + 1)))
-            return history_halt(t);
+            return history_on_foreign_entry(t, paxos_ballot_replica(px->followed_ballot));
         log_window_choose(t);
     }
 }
@@ -409,9 +409,10 @@ static void accept_next(struct step_ctx *t, struct paxos_entry *e, uint64_t chos
 static bool may_accept(struct step_ctx *t, const struct paxos_entry *e)
 {
     struct paxos *px = t->px;
-    if (px->forked) return false;
+    uint16_t leader = paxos_ballot_replica(e->ballot);
+    if (px->forked || history_is_foreign(px, leader)) return false;
     if (history_continues_with(px, e)) return true;
-    if (px->leader_chosen >= px->chosen) history_halt(t);
+    if (px->leader_chosen >= px->chosen) history_on_foreign_entry(t, leader);
     return false;
 }
 
@@ -499,6 +500,7 @@ void follower_on_accept(struct step_ctx *t, const struct paxos_message *m)
     follower_commit(t, m->chosen);
     for (uint32_t k = 0; k < m->entry_count; k++) accept_entry(t, &m->entries[k], m->chosen);
     follower_accept_pending(t);
+    if (history_is_foreign(px, m->from)) return;
 
     uint64_t end = m->position + m->entry_count;
     if (px->streamed >= end && (!(m->flags & PAXOS_F_MORE) || MUTANT(doubt_ends_early)))

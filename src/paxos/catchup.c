@@ -107,6 +107,7 @@ static void fetch(struct step_ctx *t, uint16_t from, uint64_t position)
 void catchup_note_chosen(struct step_ctx *t, uint16_t from, uint64_t chosen, bool at_once)
 {
     struct paxos *px = t->px;
+    if (history_is_foreign(px, from)) return;
     if (chosen > px->known_chosen) px->known_chosen = chosen;
     if (chosen <= px->chosen || px->role == PAXOS_LEADER) return;
     if (px->installing) { /* the snapshot must be installed first */
@@ -154,7 +155,7 @@ void catchup_on_learn(struct step_ctx *t, const struct paxos_message *m)
     for (uint32_t k = 0; k < m->entry_count && !px->installing; k++) {
         struct paxos_entry *e = &m->entries[k];
         if (e->position != px->chosen + 1) continue;
-        if (!history_continues_with(px, e)) return history_halt(t);
+        if (!history_continues_with(px, e)) return history_on_foreign_entry(t, m->from);
         bool has_room = log_window_reserve(t, e->position);
         ASSERT(has_room); /* all earlier entries are chosen, so they can leave the window */
         log_window_accept(t, e, e->position);

@@ -28,23 +28,72 @@ void history_note_chosen(struct paxos *px, struct paxos_id id)
 }
 
 /* Once an entry of some ballot is chosen, no entry of a lower one can be valid above it. */
-bool history_contradicts(const struct paxos *px, struct paxos_id turn)
+static bool is_contradicted(const struct paxos *px, struct paxos_id turn)
 {
     return px->last_valid.position >= turn.position && px->last_valid.origin < turn.origin &&
            px->last_valid.origin && !MUTANT(ignore_turn);
 }
 
-/* Both histories may have acknowledged writes, and the one that has a leader continues. Its next
- * ballot is above the sender's, so that the sender follows it, and finds the difference too. */
-void history_on_conflict(struct step_ctx *t, const struct paxos_message *m)
+bool history_is_foreign(const struct paxos *px, uint16_t replica)
+{
+    int i = paxos_member_of(px, replica);
+    return i >= 0 && px->foreign[i] == replica;
+}
+
+/* Stops following and waiting for a replica that has another history. */
+static void shun(struct step_ctx *t, uint16_t replica)
 {
     struct paxos *px = t->px;
-    if (m->type == PAXOS_ACCEPT || m->type == PAXOS_COMMIT || m->flags & PAXOS_F_LEADER)
-        return history_halt(t);
+    int i = paxos_member_of(px, replica);
+    if (i >= 0) px->foreign[i] = replica;
+    px->known_chosen =
+        u64_max(px->chosen, u64_max(px->last_valid.position, px->opt.config_id.position));
+    px->fetch_at = 0;
+    if (paxos_ballot_replica(px->promised) == replica) px->released = px->promised;
+    if (px->role != PAXOS_FOLLOWER || px->leader != replica) return;
+    log_window_clear_pending(t);
+    election_leaderless(t, paxos_random(t, px->opt.election_timeout_ns));
+}
+
+/* Both histories may have acknowledged writes, and the one that has a majority continues. */
+void history_on_foreign_entry(struct step_ctx *t, uint16_t from)
+{
+    struct paxos *px = t->px;
+    if (from == paxos_ballot_replica(px->backed_ballot) && px->backed_ballot >= px->promised)
+        history_halt(t);
+    else
+        shun(t, from);
+}
+
+/* Returns the sender's ballot if a majority has accepted an entry of it, and so shares its history.
+ * Returns 0 otherwise. A leader of cluster version 27 sends no turn, and is believed. */
+static paxos_ballot backed_ballot_of(const struct paxos_message *m)
+{
+    paxos_ballot ballot = m->type == PAXOS_ACCEPT || m->type == PAXOS_COMMIT ? m->ballot
+                          : m->flags & PAXOS_F_LEADER                        ? m->promised
+                                                                             : 0;
+    return !m->turn.origin || m->turn.origin == ballot ? ballot : 0;
+}
+
+bool history_admits(struct step_ctx *t, const struct paxos_message *m)
+{
+    struct paxos *px = t->px;
+    paxos_ballot backed = backed_ballot_of(m);
+    bool contradicts = is_contradicted(px, m->turn);
+    if (backed && contradicts) return history_halt(t), false;
+    if (backed) {
+        px->backed_ballot = u64_max(px->backed_ballot, backed);
+        px->foreign[paxos_member_of(px, m->from)] = 0;
+    }
+    if (contradicts && !history_is_foreign(px, m->from)) shun(t, m->from);
+    /* The sender must find the difference too. It therefore gets entries, and a higher ballot. */
+    if (paxos_message_requests_entries(m) || !history_is_foreign(px, m->from)) return true;
     px->highest_seen = u64_max(px->highest_seen, u64_max(m->turn.origin, m->promised));
-    if (px->role != PAXOS_LEADER || px->ballot >= px->highest_seen) return;
-    election_step_down(t, false);
-    election_prepare(t);
+    if (px->role == PAXOS_LEADER && px->ballot < px->highest_seen) {
+        election_step_down(t, false);
+        election_prepare(t);
+    }
+    return false;
 }
 
 /* A leader bases each proposal on the one before, so those that it gets chosen itself are valid. */

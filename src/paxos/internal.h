@@ -101,7 +101,9 @@ struct paxos {
     uint64_t floor, chosen, streamed, last;
     paxos_ballot followed_ballot;
     struct paxos_id last_valid;
-    struct paxos_id turn; /* as in struct paxos_message */
+    struct paxos_id turn;       /* as in struct paxos_message */
+    paxos_ballot backed_ballot; /* the highest that is known to have chosen an entry of its own */
+    uint16_t foreign[PAXOS_MEMBERS_MAX]; /* a member's replica id, if it has another history */
     uint64_t doubt_until; /* see paxos_doubt_log; 0 once the log is known to be complete */
     uint64_t lsn, synced;
     /* During crash recovery, the highest log index known to be committed. Afterwards, the commit
@@ -281,9 +283,11 @@ uint64_t catchup_deadline(const struct paxos *px);
 /* Stops this replica for good. The caller must do nothing more in this step. */
 void history_halt(struct step_ctx *t);
 void history_note_chosen(struct paxos *px, struct paxos_id id);
-/* Returns true if this replica has applied an entry that another member's `turn` rules out. */
-bool history_contradicts(const struct paxos *px, struct paxos_id turn);
-void history_on_conflict(struct step_ctx *t, const struct paxos_message *m);
+/* Returns false if a member's message must be ignored, because the sender has another history. */
+bool history_admits(struct step_ctx *t, const struct paxos_message *m);
+bool history_is_foreign(const struct paxos *px, uint16_t replica);
+/* Replica `from` has chosen an entry with which this replica's history does not continue. */
+void history_on_foreign_entry(struct step_ctx *t, uint16_t from);
 /* Returns false if `e` would be the next chosen entry, and its leader has proposed it on top of
  * another history. */
 bool history_continues_with(const struct paxos *px, const struct paxos_entry *e);

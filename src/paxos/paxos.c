@@ -415,7 +415,7 @@ static void step_message(struct step_ctx *t, const struct paxos_message *m)
     struct paxos *px = t->px;
 
     bool is_member = paxos_member_of(px, m->from) >= 0;
-    if (is_member && history_contradicts(px, m->turn)) return history_on_conflict(t, m);
+    if (is_member && !history_admits(t, m)) return;
     if (!is_member && !non_member_admitted(t, m)) return;
     if (m->promised > px->highest_seen) px->highest_seen = m->promised;
     /* If the promised ballot, or a later ballot of the same replica, is released, then the promised

@@ -182,26 +182,16 @@ static void fork_below_lost_ballots(struct cluster *c, int writes, bool is_leade
     cluster_run(c, 6000);
 }
 
+/* The new history ends before the lost one's turn, or after it. */
 TEST(the_majority_continues_although_the_lost_history_has_higher_ballots)
 {
-    for (int is_leaderless = 0; is_leaderless < 2; is_leaderless++) {
+    static const int writes[] = {1, 3, 10, 3 * ORDERS};
+    for (size_t i = 0; i < 2 * COUNT_OF(writes); i++) {
         struct cluster c;
-        fork_below_lost_ballots(&c, 3 * ORDERS, is_leaderless);
+        fork_below_lost_ballots(&c, writes[i / 2], i % 2);
         expect_orders_kept(&c);
-        client_check(client_open(&c, HOLDS), "EXISTS new0 order0", ":1\r\n");
-        cluster_deinit(&c);
-    }
-}
-
-TEST(a_history_that_ends_before_the_turn_of_the_lost_one_stops_and_both_are_kept)
-{
-    for (int is_leaderless = 0; is_leaderless < 2; is_leaderless++) {
-        struct cluster c;
-        fork_below_lost_ballots(&c, 1, is_leaderless);
-        for (uint32_t node = 0; node < 3; node++) {
-            assert_int_equal(group_is_forked(replica_on(&c, node)), node != HOLDS);
-            assert_int_equal(replica_on(&c, node)->shard->keys, 3 + (node == HOLDS ? ORDERS : 1));
-        }
+        write_all(&c, HOLDS, "SET later", "v", 1);
+        client_check(client_open(&c, HOLDS), "EXISTS new0 later0 order0", ":2\r\n");
         cluster_deinit(&c);
     }
 }

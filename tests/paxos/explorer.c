@@ -589,6 +589,8 @@ static uint64_t *put_machine(uint64_t *to, const struct paxos *px)
     memcpy(to, field, sizeof field);
     to += sizeof field / sizeof *field;
     if (bound.losses) *to++ = px->doubt_until, *to++ = px->votes & px->doubts, *to++ = px->forked;
+    for (int i = 0; bound.impatient && i < N; i++) *to++ = px->foreign[i];
+    if (bound.impatient) *to++ = px->backed_ballot >= px->promised ? px->backed_ballot : 0;
     if (bound.configs)
         *to++ = px->opt.config_id.position, *to++ = px->opt.config_id.origin, *to++ = px->config_at;
     for (int i = 0; i < px->opt.config.count && px->role >= PAXOS_CANDIDATE; i++) {

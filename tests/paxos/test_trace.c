@@ -1299,6 +1299,15 @@ TEST(a_replica_neither_accepts_nor_learns_an_entry_on_top_of_another_history)
     NODE(b, .id = 1, .replicas = 3);
     apply_a_at_2(&b);
     node_recv(&b, LEARN(.from = 3, .chosen = 3, ENTRIES(E(3, B(2, 3), 'C', 2, B(2, 3)))));
+    assert_true(b.px.last == 2 && history_is_foreign(&b.px, 3) && !paxos_is_forked(&b.px));
+    assert_int_equal(paxos_known_chosen(&b.px), 2);
+    /* It halts only once a majority has accepted an entry of the other history's leader. */
+    node_recv(
+        &b, ACCEPT(.from = 3, .ballot = B(3, 3), .position = 3, .chosen = 3, .turn = {3, B(2, 3)}));
+    assert_true(b.px.promised == B(1, 2) && !paxos_is_forked(&b.px));
+    node_recv(
+        &b, ACCEPT(.from = 3, .ballot = B(3, 3), .position = 4, .chosen = 4, .turn = {4, B(3, 3)}));
+    node_recv(&b, LEARN(.from = 3, .chosen = 4, ENTRIES(E(3, B(2, 3), 'C', 2, B(2, 3)))));
     assert_true(b.px.last == 2 && paxos_is_forked(&b.px));
     node_end(&a);
     node_end(&b);
