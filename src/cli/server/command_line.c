@@ -9,10 +9,13 @@
 /* The parser of the options changes `in_use`. Both last as long as the process. */
 static char **original, **in_use;
 
+/* The strings follow the pointers in one allocation, because a pointer may be replaced. */
 static char **copy_of(int argc, char **argv)
 {
-    char **copy = mem_zalloc((size_t)(argc + 1) * sizeof *copy);
-    for (int i = 0; i < argc; i++) copy[i] = mem_strdup(argv[i]);
+    size_t size = (size_t)(argc + 1) * sizeof *argv;
+    for (int i = 0; i < argc; i++) size += strlen(argv[i]) + 1;
+    char **copy = mem_zalloc(size), *next = (char *)(copy + argc + 1);
+    for (int i = 0; i < argc; i++) next = stpcpy(copy[i] = next, argv[i]) + 1;
     return copy;
 }
 
