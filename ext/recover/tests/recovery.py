@@ -61,7 +61,8 @@ def recover(n, *args):
 def refuses(n, text, *args):
     before = set(os.listdir(n.dir))
     done = run(command(n, "--yes", *args))
-    expect(done.returncode == 1 and text in done.stderr and set(os.listdir(n.dir)) == before, done)
+    expect(done.returncode == 1 and text in done.stderr, done)
+    expect(not (changed := before ^ set(os.listdir(n.dir))), "a refusal has created or removed", changed)
 
 
 def serve(n):
