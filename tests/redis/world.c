@@ -34,6 +34,8 @@ static void fetched_clear(struct world *w)
         buf_deinit(&w->fetched[i].hi);
     }
     w->fetched_count = 0;
+    key_table_deinit(&w->fetched_keys);
+    w->fetched_keys = (struct key_table){0};
 }
 
 void world_deinit(struct world *w)
@@ -78,11 +80,12 @@ static bool row_is(const struct world *w, size_t i, struct bytes key)
  * miss. */
 static bool in_memory(const struct world *w, struct bytes lo, struct bytes hi)
 {
-    if (!w->injects_misses) return true;
+    if (!w->injects_misses ||
+        (!hi.size && key_table_find(&w->fetched_keys, lo) != KEY_TABLE_ABSENT))
+        return true;
     for (uint32_t i = 0; i < w->fetched_count; i++) {
         struct bytes flo = buf_bytes(&w->fetched[i].lo), fhi = buf_bytes(&w->fetched[i].hi);
-        if (fhi.size == 0 && hi.size == 0 && bytes_equal(flo, lo)) return true;
-        if (fhi.size == 0 || bytes_compare(flo, lo) > 0) continue;
+        if (bytes_compare(flo, lo) > 0) continue;
         if (hi.size ? bytes_compare(hi, fhi) <= 0 : bytes_compare(lo, fhi) < 0) return true;
     }
     return false;
@@ -118,6 +121,9 @@ static enum view_result source_range(void *ctx, struct bytes lo, struct bytes hi
 
 static void fetch(struct world *w)
 {
+    w->misses++;
+    if (!w->view.miss.hi.size)
+        return (void)key_table_add(&w->fetched_keys, buf_bytes(&w->view.miss.lo));
     if (w->fetched_count == w->fetched_capacity) {
         w->fetched_capacity = w->fetched_capacity ? 2 * w->fetched_capacity : 16;
         w->fetched = mem_realloc(w->fetched, w->fetched_capacity * sizeof *w->fetched);
@@ -126,7 +132,6 @@ static void fetch(struct world *w)
     *f = (struct world_fetch){0};
     buf_append_bytes(&f->lo, buf_bytes(&w->view.miss.lo));
     buf_append_bytes(&f->hi, buf_bytes(&w->view.miss.hi));
-    w->misses++;
 }
 
 /* ---- applying effects ---- */

@@ -11,6 +11,7 @@
 
 #include "test.h"
 #include "base/buf.h"
+#include "base/key_table.h"
 #include "redis/command/command.h"
 #include "redis/protocol/resp.h"
 #include "shard/view.h"
@@ -55,7 +56,8 @@ struct world {
     struct resp_args args;
     struct buf first, second, effects, text;
     bool injects_misses; /* True during the second run, when only fetched rows are in memory. */
-    struct world_fetch *fetched;
+    struct key_table fetched_keys;
+    struct world_fetch *fetched; /* ranges */
     uint32_t fetched_count, fetched_capacity;
 };
 
