@@ -6,10 +6,12 @@
 #include <string.h>
 #include <unistd.h>
 
-/* The parser of the options changes `in_use`. Both last as long as the process. */
+/* Two copies of the arguments, with their secrets. `original` stays unchanged for a restart, while
+ * the option parser reorders and edits `in_use`. Both last as long as the process. */
 static char **original, **in_use;
 
-/* The strings follow the pointers in one allocation, because a pointer may be replaced. */
+/* Copies the pointers and their strings into one allocation, so that no string is leaked when the
+ * caller overwrites its pointer. */
 static char **copy_of(int argc, char **argv)
 {
     size_t size = (size_t)(argc + 1) * sizeof *argv;
