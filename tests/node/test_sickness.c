@@ -168,7 +168,7 @@ TEST(losing_a_sick_peer_for_a_moment_is_no_partition)
     world_block(c.w, 0, 1, true);
     cluster_run(&c, 3000);
     assert_false(c.member[1].node->cluster.health.partitioned.unhealthy);
-    cluster_run(&c, 2000); /* It takes 3.5 or 4.4 s, by the phase of the timers. */
+    cluster_run(&c, 2000); /* The node notices it 3.5 to 4.4 s after the break. */
     assert_true(c.member[1].node->cluster.health.partitioned.unhealthy);
     cluster_deinit(&c);
 }
