@@ -196,7 +196,7 @@ static void add_security_options(struct buf *all, struct server_options *o, stru
     const struct option table[] = {
         {"requirepass", OPTION_TEXT, &o->password, .value = "PASSWORD",
          .help = "The password that clients must send with AUTH. Set it in the config file, "
-                 "because ps shows the command line. Default: none."},
+                 "because ps shows it while the node starts. Default: none."},
         {"secret-file", OPTION_TEXT, &o->secret_file, .value = "FILE",
          .help = "A file with the shared secret (16 to 1024 bytes) with which nodes authenticate "
                  "each other and encrypt their traffic. It must be the same on all nodes. Default: "
@@ -236,7 +236,7 @@ static void add_security_options(struct buf *all, struct server_options *o, stru
          .help = "The private key of this node's certificate. Default: none."},
         {"tls-key-file-pass", OPTION_TEXT, &o->tls.key_password, .value = "PASSWORD",
          .help = "The password of an encrypted private key. Set it in the config file, because ps "
-                 "shows the command line. Default: none."},
+                 "shows it while the node starts. Default: none."},
         {"tls-ca-cert-file", OPTION_TEXT, &o->tls.ca_file, .value = "FILE",
          .help = "The CA certificates for verifying other nodes and clients. Default: none."},
         {"tls-crl-file", OPTION_TEXT, &o->tls.crl_file, .value = "FILE",

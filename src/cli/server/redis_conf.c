@@ -46,7 +46,7 @@ void redis_conf_options(struct redis_conf *r, struct buf *table)
                  "none."},
         {"acl-users", OPTION_TEXT, .value = "TEXT",
          .help = "The text of an ACL file, instead of --aclfile. It is meant for the environment "
-                 "of a container, because ps shows the command line. Default: none."},
+                 "of a container, because ps shows it while the node starts. Default: none."},
         {"enable-debug-command", OPTION_CHOICE, &r->debug_command, .choices = debug_choices,
          .value = "yes|no|local", .rare = true,
          .help = "Whether clients may run DEBUG. With local, only those on loopback or the Unix "
