@@ -35,7 +35,6 @@ static void fetched_clear(struct world *w)
     }
     w->fetched_count = 0;
     key_table_deinit(&w->fetched_keys);
-    w->fetched_keys = (struct key_table){0};
 }
 
 void world_deinit(struct world *w)
