@@ -31,6 +31,17 @@ def clients_and_the_cli_need_the_password(env):
     expect("--requirepass" in shown and "sesame" not in shown, shown)
 
 
+@scenario(backends=("epoll",), tag="ci")
+def a_node_that_restarts_itself_keeps_and_hides_its_password(env):
+    """Nodes restart once while they form a cluster."""
+    nodes = [n.start("--requirepass=open sesame") for n in env.cluster(groups=1).nodes]
+    for n in nodes:
+        until(60, f"{n} restarts", lambda n=n: "restarts as node" in n.log_text())
+        until(60, f"{n} accepts the password", lambda n=n: n.do("AUTH", "open sesame") == b"OK")
+        shown = pathlib.Path(f"/proc/{n.process.pid}/cmdline").read_text()
+        expect("--requirepass=*" in shown and "sesame" not in shown, shown)
+
+
 @scenario(backends=("epoll",), real_timers=True)
 def other_accounts_can_read_neither_data_nor_exports(env):
     umask = os.umask(0)
