@@ -365,6 +365,49 @@ TEST(the_backup_supplies_only_the_unreadable_rows_and_needs_no_later_write)
     }
 }
 
+/* The damage appears `ms` after the seal. Returns true if the merge has gone on. */
+static bool offer_old_backup_after_merge(uint32_t ms)
+{
+    constexpr uint16_t LEFT_SLOT = 11298; /* of the tag {d} */
+    struct cluster c;
+    cluster_init(&c, 1, 4, 1);
+    struct client *k = client_open(&c, 0);
+    struct group *left = group_at_slot(c.member[0].node, LEFT_SLOT);
+    client_check(k, "SET {a} old", "+OK\r\n");
+    flush_all(&c);
+    client_check(k, "SET {d} old", "+OK\r\n");
+    world_enter(c.w, 0);
+    assert_true(group_flush(left));
+    world_leave(c.w, 0);
+    run(&c, 200);
+    struct engine_mem_disk *backup = engine_mem_disk_copy(c.member[0].disk);
+    uint64_t ts = left->shard->commit_ts;
+    client_check(k, "SET {a} new", "+OK\r\n");
+    flush_all(&c);
+    client_sendf(k, "SYNOD GROUP MERGE %u", left->id);
+    while (!replica_on(&c, 0)->shard->sealed) cluster_run(&c, 1);
+    cluster_run(&c, ms);
+    corrupt(&c, LEFT_SLOT, KEYS_META, KEYS_META), corrupt(&c, SLOT, KEYS_META, KEYS_META);
+    await_loss(&c);
+    for (int step = 0; step < 60; step++, run(&c, 50)) {
+        world_enter(c.w, 0);
+        fake_backup_answer(c.member[0].node, backup, ts);
+        world_leave(c.w, 0);
+    }
+    bool is_merged = replica_on(&c, 0) == group_at_slot(c.member[0].node, LEFT_SLOT);
+    if (is_merged) expect_in_reply(&c, "GET {a}", "-IOERR");
+    engine_mem_disk_free(backup);
+    cluster_deinit(&c);
+    return is_merged;
+}
+
+TEST(a_backup_that_is_older_than_the_rows_of_an_absorbed_group_does_not_supply_them, CI)
+{
+    uint32_t merges = 0;
+    for (uint32_t ms = 0; ms < 300; ms = 2 * ms + 1) merges += offer_old_backup_after_merge(ms);
+    assert_true(merges > 0);
+}
+
 TEST(a_group_that_cannot_read_the_cluster_map_gets_it_from_the_backup_while_the_others_serve)
 {
     struct cluster c;

@@ -56,6 +56,7 @@ struct repair {
     /* Until the engine's damage epoch changes, reads fail only in files that have no write after
      * `unreadable_ts`, and the patches stay valid. */
     uint64_t damage_epoch, unreadable_ts;
+    uint16_t slot_hi; /* of the shard, at the last restart */
     struct range_set lost, lost_in_pass;
     bool has_saved_cache; /* the cache has no row of the lasting ranges that the engine lacks */
     struct gathering {
@@ -81,8 +82,8 @@ static struct repair *repair_of(struct group *g)
 {
     if (!g->rebuild.repair) {
         g->rebuild.repair = mem_alloc(sizeof *g->rebuild.repair);
-        *g->rebuild.repair =
-            (struct repair){g, .progress_at = g->node->now, .began_at = g->node->now};
+        *g->rebuild.repair = (struct repair){g, .slot_hi = g->shard->slot_hi,
+                                             .progress_at = g->node->now, .began_at = g->node->now};
         g->node->replicas.repairs++;
     }
     group_mark_active(g);
@@ -268,6 +269,10 @@ void repair_restart(struct group *g)
     bool is_damaged = g->shard && (holes_of(g)->count || may_have_old_damage(g));
     if (!g->shard || (!g->rebuild.repair && !is_damaged)) return;
     struct repair *r = repair_of(g);
+    /* A merge may add unreadable rows that are newer than those known so far. */
+    if (g->shard->slot_hi > r->slot_hi)
+        r->unreadable_ts = u64_max(r->unreadable_ts, g->shard->commit_ts);
+    r->slot_hi = g->shard->slot_hi;
     continue_at(r, (struct bytes){0});
     struct range_set *sets[] = {&r->unreadable, &r->unchecked, &r->patched, &r->lost};
     for (size_t i = 0; i < COUNT_OF(sets); i++)
@@ -318,13 +323,15 @@ static void set_unreadable(struct repair *r, const struct range_set *unreadable)
     range_set_deinit(&checked);
 }
 
-/* Returns a commit timestamp that no row in the engine exceeds. */
+/* Returns a commit timestamp that no row in the engine exceeds. The stored record knows nothing of
+ * the rows that an unflushed merge has added. */
 static uint64_t engine_ts(const struct shard *s)
 {
     struct shard_record record;
     struct reader counts;
     bool is_stored = !layers_flushing(s->layers) && !shard_has_unflushed_child(s) &&
-                     shard_record_decode(s->group, layers_record(s->layers), &record, &counts);
+                     shard_record_decode(s->group, layers_record(s->layers), &record, &counts) &&
+                     record.slot_hi >= s->slot_hi;
     return is_stored ? record.commit_ts : s->commit_ts;
 }
 
