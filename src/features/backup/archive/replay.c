@@ -84,8 +84,17 @@ static bool fail_reading(struct replay *r, enum archive_result result,
     return fail(r, "%s", error->text);
 }
 
+/* For a verification, the point is lost. After the last step, the row's age is unknown. */
+static void note_malformed(struct replay *r)
+{
+    if (has_failed(r) || !r->options->checks_versions) return;
+    r->is_damaged = true;
+    if (!r->is_in_step) r->intact_ts = 0;
+}
+
 static bool fail_malformed(struct replay *r, const char *subject)
 {
+    note_malformed(r);
     return fail(r,
                 "%s has %s that this release cannot decode; use the release that wrote the backup, "
                 "or choose an earlier restore point",
@@ -142,8 +151,9 @@ static bool check_value(struct replay *r, struct engine *engine, struct bytes ke
     if (!keys_is_meta(key)) return true;
     enum value_verdict verdict = value_check(engine, key, value);
     if (verdict == VALUE_UNREADABLE) return check_ingest(r, -EIO);
-    return verdict == VALUE_VALID ||
-           fail(r,
+    if (verdict == VALUE_VALID) return true;
+    note_malformed(r);
+    return fail(r,
                 "%s has a malformed value for %s; choose another restore point, or restore the "
                 "other keys with --match or with --dir and --force",
                 r->name, value_name(key, name));

@@ -104,7 +104,10 @@ static uint32_t rehearse_restores(struct backup_source *s, bool shallow, bool is
         if (!full_is_restorable(&fulls[i])) continue;
         int64_t to_ms = is_damaged ? fulls[i].to_ms : rehearsal_point(fulls, count, i);
         int64_t intact_ms = rehearse(s->catalog, fulls[i].id, to_ms, shallow);
-        if (intact_ms >= 0) *has_changed |= damage_mark(&s->damage, fulls[i].id, intact_ms);
+        /* A shallow rehearsal does not repeat every check that may have set a mark. */
+        bool is_known =
+            intact_ms >= 0 && (!shallow || intact_ms < damage_clip(&s->damage, fulls[i]).to_ms);
+        if (is_known) *has_changed |= damage_mark(&s->damage, fulls[i].id, intact_ms);
         failed += intact_ms != DAMAGE_NONE;
     }
     return failed;

@@ -1052,5 +1052,10 @@ TEST(a_malformed_value_is_reported_with_its_key)
     ship(w, 0, UNITS);
     assert_fails(w, (struct replay_options){.to_ms = FIRST_MS + MS_MAX, .checks_values = true},
                  "the key \"list\" in database 0");
+    struct restored verified =
+        restore(w, (struct replay_options){
+                       .to_ms = FIRST_MS + MS_MAX, .checks_values = true, .checks_versions = true});
+    assert_in_range(verified.result.intact_ms, 0, FIRST_MS + MS_MAX - 1);
+    restored_free(&verified);
     world_free(w);
 }
