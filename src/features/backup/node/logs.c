@@ -11,6 +11,7 @@
 
 #include "base/hash.h"
 #include "base/mem.h"
+#include "node/replica/fork.h"
 
 /* Uploads count as stopped after this long, and a nearly full disk waits this long for them. */
 #define FULL_DISK_WAIT_MS 5000
@@ -38,7 +39,7 @@ void logs_deinit(struct backup_logs *l)
 static bool describe_replica(const struct group *g, struct log_offer *out)
 {
     const struct shard *s = g->shard;
-    if (!g->px || !s || s->witness || !s->commit_ts) return false;
+    if (!g->px || !s || s->witness || !s->commit_ts || group_is_forked(g)) return false;
     /* Entries below an installed snapshot may never have been chosen. */
     *out = (struct log_offer){.end = {s->slot_lo, s->slot_hi, g->id, s->last_valid, s->commit_ts},
                               .first = g->installed + 1,
