@@ -240,6 +240,10 @@ static void print_loss(const struct recover *r)
                has_damage ? "damaged files or lost nodes" : "the lost nodes");
     else
         printf("\nLost: all writes after %s.\n", time_of(plan->cut_ts, cut));
+    if (plan->other_history)
+        printf("Also lost: writes in %s that belong to another history of group %u.\nKeep that "
+               "directory, because `synod recover --apart` can read them.\n",
+               plan->other_history->survivor->name, plan->other_history->record.group);
     if (r->has_two_histories)
         printf("That includes all writes since the disks were set back, up to %s.\nTo keep those "
                "instead, start the nodes, and send SYNOD BACKUP FORK.\n",

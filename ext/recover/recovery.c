@@ -25,9 +25,10 @@ struct planner {
 /* ---- the sources of one slot ---- */
 
 /* Within a group, the ballot comes first, because a deposed leader may have stamped entries that
- * were never chosen. */
+ * were never chosen. The ballots of a history that the group has left say nothing. */
 static bool ends_later(const struct survivor_replica *a, const struct survivor_replica *b)
 {
+    if (a->is_forked != b->is_forked) return b->is_forked;
     return a->end.origin != b->end.origin ? a->end.origin > b->end.origin
                                           : a->end.position > b->end.position;
 }
@@ -35,8 +36,9 @@ static bool ends_later(const struct survivor_replica *a, const struct survivor_r
 static bool is_newer(const struct choice *a, const struct choice *b)
 {
     if (!b->log) return true;
-    return a->log->record.group == b->log->record.group ? ends_later(a->log, b->log)
-                                                        : a->span.to_ts > b->span.to_ts;
+    bool is_rival =
+        a->log->record.group == b->log->record.group || a->log->is_forked != b->log->is_forked;
+    return is_rival ? ends_later(a->log, b->log) : a->span.to_ts > b->span.to_ts;
 }
 
 static bool log_continues(const struct choice *c, uint64_t ts)
@@ -258,11 +260,35 @@ static void list_replicas(struct planner *p)
             const struct survivor_replica *rival = map_get(&p->newest, r->record.group);
             if (!rival || ends_later(r, rival)) map_put(&p->newest, r->record.group, r);
             if (r->end_ts > p->plan->newest_ts) p->plan->newest_ts = r->end_ts;
-            if (!r->is_behind && !s->may_have_forgotten)
+            /* The groups of a lone node share one WAL, so each prefix of it is of one time. */
+            bool is_alone = r->is_sole && p->in->survivor_count == 1;
+            if (!r->is_behind && (is_alone || !s->may_have_forgotten))
                 map_put(&p->voters, voter_key(r->record.group, r->record.replica), r);
             p->replica[p->replica_count++] = r;
         }
     }
+}
+
+static uint64_t last_chosen_ts(const struct survivor_replica *r)
+{
+    size_t count = r->count;
+    while (count > r->in_base && r->log[count - 1].id.position > r->chosen) count--;
+    return count > r->in_base ? r->log[count - 1].ts : r->record.commit_ts;
+}
+
+/* The newest log of a group has all chosen entries, unless a disk has lost some of them. */
+static const struct survivor_replica *find_other_history(const struct planner *p)
+{
+    for (size_t i = 0; i < p->replica_count; i++) {
+        const struct survivor_replica *r = p->replica[i];
+        const struct survivor_replica *newest = map_get(&p->newest, r->record.group);
+        uint64_t ts = last_chosen_ts(r);
+        bool is_comparable =
+            !newest->is_behind && !r->survivor->lacks_records && ts > newest->from_ts;
+        if (r->is_forked != newest->is_forked || (is_comparable && !survivor_continues(newest, ts)))
+            return r;
+    }
+    return NULL;
 }
 
 bool recovery_plan(const struct recovery_input *input, struct recovery_plan *plan, char *error,
@@ -276,6 +302,7 @@ bool recovery_plan(const struct recovery_input *input, struct recovery_plan *pla
     p->plan = plan;
     p->backup_ts = input->catalog ? archive_ts_of_ms(input->backup_ms) : 0;
     list_replicas(p);
+    plan->other_history = find_other_history(p);
     for (uint16_t slot = 0; slot < ARCHIVE_SLOTS; slot++) choose_log(p, slot);
     bool good = find_cut(p, error, error_size);
     plan->is_possible = good && plan->cut_ts > p->backup_ts && divide(p);

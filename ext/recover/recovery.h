@@ -61,6 +61,8 @@ struct recovery_plan {
     uint16_t limit_slot;
     uint64_t newest_ts; /* of any surviving entry */
     uint64_t mixed_ts;  /* of the newest entry that mixes_times may keep */
+    /* A replica with chosen entries that the newest log of its group lacks, or NULL. */
+    const struct survivor_replica *other_history;
     struct recovery_part *part;
     size_t part_count;
 };

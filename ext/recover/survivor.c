@@ -255,10 +255,9 @@ static void find_idle_groups(struct survivor *s)
 {
     uint64_t ts = 0;
     for (struct survivor_replica *r = s->replica; r && r < s->replica + s->count; r++)
-        if (is_only_member(r)) ts = u64_max(ts, r->intact_ts);
+        if (r->is_sole) ts = u64_max(ts, r->intact_ts);
     for (struct survivor_replica *r = s->replica; r && r < s->replica + s->count; r++)
-        if (is_only_member(r) && r->end_ts >= r->intact_ts)
-            r->idle_until_ts = u64_max(r->end_ts, ts);
+        if (r->is_sole && r->end_ts >= r->intact_ts) r->idle_until_ts = u64_max(r->end_ts, ts);
 }
 
 /* The log of a split's child continues from the SPLIT entry, which only the parent has. */
@@ -317,6 +316,7 @@ bool survivor_open(struct survivor *s, char *error, size_t error_size)
     }
     for (uint32_t i = 0; i < s->count; i++) {
         chain(&s->replica[i]);
+        s->replica[i].is_sole = is_only_member(&s->replica[i]);
         if (!s->is_witness) find_unreadable(s, &s->replica[i].record);
     }
     for (uint32_t i = 0; i < s->count; i++) link_children(&s->replica[i]);

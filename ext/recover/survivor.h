@@ -46,6 +46,7 @@ struct survivor_replica {
     bool has_holes;   /* some rows of the base are out of date (store/layers.h) */
     bool has_changes; /* a split or merge follows the base */
     bool is_behind;   /* the directory shows that the group had entries after end_ts */
+    bool is_sole;     /* the group has had no other member since the base */
     bool is_forked;   /* the group has gone on with another history (node/replica/fork.h) */
 };
 

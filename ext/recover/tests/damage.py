@@ -356,6 +356,32 @@ def a_device_recovers_by_itself_and_reports_its_loss_until_the_old_files_are_del
     shutil.rmtree(aside)
 
 
+@scenario(limit=180, backends=EPOLL, real_timers=True)
+def a_device_with_several_groups_and_an_intact_log_recovers_by_itself_without_a_loss(env):
+    s = Subject(env, groups=4)
+    for kind in ("identity", "engine/CURRENT"):
+        s.harm(kind, "missing")
+        s.serve("--auto-recover", "yes")
+        expect(not (missing := s.served()), (kind, missing))
+        s.node.kill()
+
+
+@scenario(limit=120, backends=EPOLL, real_timers=True)
+def a_lone_node_that_never_flushed_does_not_start_empty_without_its_log_and_its_map(env):
+    c = env.cluster(nodes=1, groups=1)
+    c.up()
+    expect(c.execute("SET", "k", "v") == b"OK")
+    (node,) = c.nodes
+    folder = pathlib.Path(node.dir)
+    until(40, "the node has recorded its log's end", lambda: any((folder / "wal-end").read_bytes()[24:32]))
+    node.kill()
+    for path in (folder / "ring", *folder.glob("log-*")):
+        path.unlink()
+    node.start()
+    until(30, "the node exits", lambda: not node.alive())
+    expect("the write-ahead log is missing" in node.log_text())
+
+
 @scenario(limit=120, backends=EPOLL, real_timers=True)
 def a_node_that_had_peers_never_recovers_by_itself(env):
     s = Subject(env, nodes=3)

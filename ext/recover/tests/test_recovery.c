@@ -37,7 +37,7 @@ struct bank {
     } transfer[TRANSFERS_MAX];
     uint32_t count;
     bool has_deleted; /* a key that the backup has */
-    bool wants_one_time;
+    bool wants_one_time, may_fork;
     uint32_t steps; /* the keys s0, s1, ..., of which each was acknowledged before the next */
     struct survivor *survivor[CLUSTER_MAX];
     uint32_t survivor_count;
@@ -46,6 +46,7 @@ struct bank {
 struct audited {
     bool is_possible;
     enum recovery_limit limit;
+    bool has_other_history;
     uint32_t lost;                      /* acknowledged transfers */
     uint32_t steps_kept, steps_skipped; /* the latter are missing before a step that is kept */
 };
@@ -253,7 +254,8 @@ static struct audited recover(struct bank *b)
                                    catalog ? catalog_status(catalog).restorable_ms : 0,
                                    .mixes_times = !b->wants_one_time};
     if (!recovery_plan(&input, &plan, error.text, sizeof error.text)) fail_msg("%s", error.text);
-    struct audited outcome = {plan.is_possible, plan.limit};
+    struct audited outcome = {plan.is_possible, plan.limit, plan.other_history};
+    assert_true(!plan.other_history || b->may_fork);
     assert_true(plan.is_possible || !catalog);
     if (plan.is_possible) replay_and_audit(b, &plan, &outcome);
     recovery_plan_deinit(&plan);
@@ -327,6 +329,41 @@ TEST(survivors_that_meet_every_quorum_need_no_cut)
 {
     struct audited o = recover_steps(2, true);
     assert_true(o.is_possible && o.limit == RECOVERY_UNLIMITED && o.steps_kept == 40);
+}
+
+/* Node 0 keeps writes under high ballots, which node 1 forgets and node 2 never gets. */
+static struct audited recover_two_histories(bool have_met)
+{
+    struct bank *b = bank_open(1, 3, 1, false, 1u << 20);
+    struct cluster *c = &b->c;
+    b->may_fork = true;
+    write_steps(b, 1, 5);
+    cluster_kill(c, 2);
+    cluster_run(c, 2000);
+    cluster_copy_disk(c, 1);
+    for (int election = 0; election < 4; election++) {
+        group_step(group_find(c->member[cluster_leader(c, 0)].node, 0),
+                   &(struct paxos_event){.type = PAXOS_EV_RESIGN});
+        cluster_run(c, 2000);
+    }
+    for (int i = 0; i < 3; i++) client_check(client_open(c, 1), "SET lost 1", "+OK\r\n");
+    cluster_run(c, 2000);
+    cluster_kill(c, 0), cluster_kill(c, 1);
+    cluster_restore_disk(c, 1);
+    cluster_start(c, 1), cluster_start(c, 2);
+    cluster_run(c, 3000);
+    write_steps(b, 2, 20);
+    if (have_met) cluster_start(c, 0);
+    cluster_run(c, 6000);
+    destroy(b, 2);
+    return recover(b);
+}
+
+TEST(a_recovery_names_the_history_that_it_leaves_out_and_prefers_the_one_that_went_on)
+{
+    struct audited met = recover_two_histories(true), apart = recover_two_histories(false);
+    assert_true(met.has_other_history && apart.has_other_history);
+    assert_int_equal(met.steps_kept, 25);
 }
 
 TEST(a_backup_is_ahead_of_a_majority_only_if_their_disks_were_set_back)

@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "node/wire/identity.h"
 #include "shard/metadata.h"
+#include "store/wal_end.h"
 #include "store/wal_scan.h"
 
 #include <inttypes.h>
@@ -149,8 +150,8 @@ static const char *find_missing_part(struct io *io, const struct facts *f, bool 
     if (has_log || !id.bootstrapped) return nullptr;
     bool has_map = io_file_open(io, "ring", 0, &map) == 0;
     if (has_map) io_file_close(io, map);
-    return id.node_count != 1 || has_map || f->has_flushed ? "the write-ahead log is missing"
-                                                           : nullptr;
+    bool had_log = id.node_count != 1 || has_map || f->has_flushed || wal_end_load(io).lsn;
+    return had_log ? "the write-ahead log is missing" : nullptr;
 }
 
 static enum directory_verdict check(struct io *io, struct keyring *keyring, struct facts *f,
