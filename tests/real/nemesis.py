@@ -451,6 +451,17 @@ class Nemesis:
 
         def wrong_replies():
             return [reply for key, reply in zip(keys, send([("GET", key) for key in keys])) if reply != value(key)]
+
+        def keys_fail():
+            """The replicas repair each other if their files had different keys. Every value must then be right."""
+            def outcome():
+                wrong = wrong_replies()
+                return "lost" if any(str(reply).startswith("IOERR") for reply in wrong) else not wrong and time.monotonic() > end and "whole"
+            end = time.monotonic() + 15
+            if self.wait("some keys fail, or all have their values", outcome, pause=1) == "lost":
+                return True
+            self.await_health()
+            return False
         if any(self.programs[n] != self.env.synod for n in self.members):
             return self.bad_blocks()
         tag = f"{{{self.rng.random()}}}"
@@ -462,9 +473,8 @@ class Nemesis:
         with self.span("lost keys", replicas):
             for batch in batches:
                 write(batch)
-            while not self.destroy_flushed_files(replicas, lambda: write(next(more))):
+            while not (self.destroy_flushed_files(replicas, lambda: write(next(more))) and keys_fail()):
                 pass
-            self.wait("some keys fail", lambda: any(str(reply).startswith("IOERR") for reply in wrong_replies()), pause=1)
             self.wait("the loss is reported", lambda: "--accept-loss" in run(self.tool("doctor")).stdout, pause=1)
             self.clients.await_writes()
             self.disturb()
