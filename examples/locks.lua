@@ -8,9 +8,9 @@
 --                                already expired or been released.
 --   FCALL_RO holder 1 NAME       Returns the owner and the token, or nil if the lock is free.
 --
--- Each new token is greater than all earlier ones, even across node failures. A holder can be
--- paused past its expiry, so the protected resource should reject any token lower than the highest
--- that it has seen (Kleppmann, "How to do distributed locking", 2016).
+-- Each new token is greater than all earlier ones, even after a failure or a restore. A holder can
+-- be paused past its expiry, so the protected resource should reject any token lower than the
+-- highest that it has seen (Kleppmann, "How to do distributed locking", 2016).
 --
 -- These locks exclude those of docs/how-to/libraries.md, which also wait and renew.
 --
@@ -23,7 +23,11 @@ redis.register_function('lock', function(keys, args)
     local holder = redis.call('HGET', name, 'owner')
     if holder and holder ~= owner then return false end
     redis.call('HSETEX', name, 'PX', ms, 'FIELDS', 1, 'owner', owner)
-    return redis.call('HINCRBY', name, 'token', holder and 0 or 1)
+    local last = tonumber(redis.call('HGET', name, 'token') or 0)
+    if holder then return last end
+    -- A token is at least the time in microseconds, so it also grows if the key is lost.
+    local now_ms = redis.call('HPEXPIRETIME', name, 'FIELDS', 1, 'owner')[1] - ms
+    return redis.call('HINCRBY', name, 'token', math.max(1, now_ms * 1000 - last))
 end)
 
 redis.register_function('unlock', function(keys, args)

@@ -22,9 +22,14 @@ SCRIPT = """\
 local verb, owner = ARGV[1], redis.call('HGET', KEYS[1], 'owner')
 if owner ~= ARGV[2] and (owner or verb ~= 'acquire') then return 0 end
 if verb == 'release' then return redis.call('HDEL', KEYS[1], 'owner') end
-if owner then redis.call('HPEXPIRE', KEYS[1], ARGV[3], 'GT', 'FIELDS', 1, 'owner')
-else redis.call('HSETEX', KEYS[1], 'PX', ARGV[3], 'FIELDS', 1, 'owner', ARGV[2]) end
-return redis.call('HINCRBY', KEYS[1], 'token', owner and 0 or 1)
+local last = tonumber(redis.call('HGET', KEYS[1], 'token') or 0)
+if owner then
+  redis.call('HPEXPIRE', KEYS[1], ARGV[3], 'GT', 'FIELDS', 1, 'owner')
+  return last
+end
+redis.call('HSETEX', KEYS[1], 'PX', ARGV[3], 'FIELDS', 1, 'owner', ARGV[2])
+local now = redis.call('HPEXPIRETIME', KEYS[1], 'FIELDS', 1, 'owner')[1] - ARGV[3]
+return redis.call('HINCRBY', KEYS[1], 'token', math.max(1, now * 1000 - last))
 """
 
 

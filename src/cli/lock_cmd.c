@@ -52,9 +52,14 @@ static const char script[] =
     "local verb, owner = ARGV[1], redis.call('HGET', KEYS[1], 'owner')\n"
     "if owner ~= ARGV[2] and (owner or verb ~= 'acquire') then return 0 end\n"
     "if verb == 'release' then return redis.call('HDEL', KEYS[1], 'owner') end\n"
-    "if owner then redis.call('HPEXPIRE', KEYS[1], ARGV[3], 'GT', 'FIELDS', 1, 'owner')\n"
-    "else redis.call('HSETEX', KEYS[1], 'PX', ARGV[3], 'FIELDS', 1, 'owner', ARGV[2]) end\n"
-    "return redis.call('HINCRBY', KEYS[1], 'token', owner and 0 or 1)\n";
+    "local last = tonumber(redis.call('HGET', KEYS[1], 'token') or 0)\n"
+    "if owner then\n"
+    "  redis.call('HPEXPIRE', KEYS[1], ARGV[3], 'GT', 'FIELDS', 1, 'owner')\n"
+    "  return last\n"
+    "end\n"
+    "redis.call('HSETEX', KEYS[1], 'PX', ARGV[3], 'FIELDS', 1, 'owner', ARGV[2])\n"
+    "local now = redis.call('HPEXPIRETIME', KEYS[1], 'FIELDS', 1, 'owner')[1] - ARGV[3]\n"
+    "return redis.call('HINCRBY', KEYS[1], 'token', math.max(1, now * 1000 - last))\n";
 
 struct lock {
     const char *name;

@@ -257,7 +257,7 @@ const checks = {
   async a_lock_survives_lost_replies_and_fences_an_old_holder() {
     await fault("lose-reply:acquire");
     const old = await db.lock("lock", { label: "old one", waitMs: 60000, ttlMs: 600000 });
-    equal(await db.holder("lock"), { label: "old one", token: 1 });
+    equal(await db.holder("lock"), { label: "old one", token: old.token });
     await rejects(db.lock("lock", { waitMs: 0 }), LockTimeout);
     await rejects(db.lock("lock", { signal: AbortSignal.timeout(1) }), { name: "TimeoutError" });
     await db.hdel("lock", "owner"); // as if it had expired
@@ -268,7 +268,7 @@ const checks = {
       await fault("lose-request:release");
       return lock;
     });
-    equal([last.token, last.held, await db.holder("lock")], [2, false, null]);
+    equal([last.token > old.token, last.held, await db.holder("lock")], [true, false, null]);
   },
 
   async a_waiter_does_not_abort_a_fenced_transaction() {
@@ -290,9 +290,10 @@ const checks = {
   },
 
   async a_leader_resigns_and_is_elected_again() {
+    const tokens = new Set();
     for await (const term of db.campaign("leader", "me")) {
       equal(await db.holder("leader"), { label: "me", token: term.token });
-      if (term.token === 2) break;
+      if (tokens.add(term.token).size === 2) break;
     }
     equal(await db.holder("leader"), null);
   },

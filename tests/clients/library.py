@@ -268,15 +268,15 @@ def a_forked_process_has_its_own_connections_and_no_locks():
 def a_lock_survives_lost_replies_and_fences_an_old_holder():
     fault("lose-reply:acquire")
     old = db.lock("lock", label="old one", wait_s=60, ttl_s=600)
-    equal(db.holder("lock"), ("old one", 1))
+    equal(db.holder("lock"), ("old one", old.token))
     raises(synod.LockTimeout, "another client", db.lock, "lock", wait_s=0)
     db.hdel("lock", "owner")  # as if it had expired
     with db.lock("lock") as new:
-        raises(synod.LockLost, "token 1", db.transaction, lambda tx: (tx.incr("n"), old.check(tx)))
+        raises(synod.LockLost, f"token {old.token}", db.transaction, lambda tx: (tx.incr("n"), old.check(tx)))
         old.release()
         equal(db.transaction(lambda tx: (new.check(tx), tx.incr("n"))), (None, 1))
         fault("lose-request:release")
-    equal((new.token, new.held, db.holder("lock")), (2, False, None))
+    equal((new.token > old.token, new.held, db.holder("lock")), (True, False, None))
 
 
 @check
@@ -293,16 +293,18 @@ def a_waiter_does_not_abort_a_fenced_transaction():
 
 @check
 def a_lock_is_not_held_after_its_time_even_before_the_renewal_notices():
-    with raises(synod.LockLost, "token 1"), db.lock("lock", ttl_s=600) as lock:
+    with raises(synod.LockLost, "no longer held"), db.lock("lock", ttl_s=600) as lock:
         with mock.patch("synod.lock.now_s", lambda: 1e12):
             equal(lock.held, False)
 
 
 @check
 def a_leader_resigns_and_is_elected_again():
+    tokens = set()
     for term in db.campaign("leader", "me"):
         equal(db.holder("leader"), ("me", term.token))
-        if term.token == 2:
+        tokens.add(term.token)
+        if len(tokens) == 2:
             break
     equal(db.holder("leader"), None)
 

@@ -128,13 +128,15 @@ def fencing_tokens_increase_across_node_restarts(env):
     c = env.cluster().up()
     with open(os.path.join(os.path.dirname(__file__), "../../examples/locks.lua"), encoding="utf-8") as code:
         expect(c.execute("FUNCTION", "LOAD", code.read()) == b"locks")
-    for token, n in enumerate(c.nodes, 1):
-        expect(until(10, "the lock is free", lambda n=n: c.execute("FCALL", "lock", 1, "l", n.id, 60000)) == token)
+    token = 0
+    for n in c.nodes:
+        earlier, token = token, until(10, "the lock is free", lambda n=n: c.execute("FCALL", "lock", 1, "l", n.id, 60000))
+        expect(token > earlier)
         n.kill()
         n.start()
         expect(c.wait_ready().execute("FCALL", "lock", 1, "l", "other", 100) is None and c.execute("FCALL", "unlock", 1, "l", token - 1) == 0)
         expect(c.execute("FCALL_RO", "holder", 1, "l")[1] == token)
-        expect(c.execute("FCALL", "unlock", 1, "l", token) if token == 1 else c.execute("FCALL", "lock", 1, "l", n.id, 50) == token)
+        expect(c.execute("FCALL", "unlock", 1, "l", token) if not earlier else c.execute("FCALL", "lock", 1, "l", n.id, 50) == token)
 
 
 if __name__ == "__main__":
