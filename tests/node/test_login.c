@@ -51,7 +51,10 @@ EXTENSION_ADD(features, desk_feature);
 
 #define OK       "+OK\r\n"
 #define REJECTED "-WRONGPASS bad ticket\r\n"
-#define ANN      "$3\r\nann\r\n"
+#define EXPIRED                                                                                    \
+    "-ERR the token of this connection has expired; nothing was changed, send the command "        \
+    "again\r\n"
+#define ANN "$3\r\nann\r\n"
 
 struct rig {
     struct cluster c;
@@ -123,9 +126,9 @@ TEST(a_connection_ends_with_its_login_and_the_audit_log_names_the_subject)
     rig_init(&r);
     struct client *k = open_as_ann(&r, 2000);
     client_check(k, "ACL WHOAMI", ANN);
-    cluster_run(&r.c, 1900);
+    cluster_run(&r.c, 1750);
     assert_non_null(k->conn);
-    cluster_run(&r.c, 150);
+    cluster_run(&r.c, 100);
 
     expect_closed(k);
     assert_int_equal(node_of(&r)->access.login_closes, 1);
@@ -208,6 +211,7 @@ TEST(an_item_that_is_pushed_around_the_end_is_delivered_or_stays)
         cluster_run(&r.c, push_ms);
         client_check(r.admin, "RPUSH q job", ":1\r\n");
         cluster_run(&r.c, 100);
+        cluster_run(&r.c, LOGIN_QUIET_NS / MS);
         client_sendf(r.admin, "LPOP q");
         bool is_left = contains(client_reply(r.admin, &reply), "job");
         assert_null(k->conn);
@@ -230,10 +234,32 @@ TEST(commands_that_arrived_in_time_get_their_replies_and_later_ones_do_not_run)
     client_sendf(k, "INCR n");
     cluster_run(&r.c, 1000);
 
-    client_expect(k, OK ":1\r\n" OK QUEUED "*1\r\n:2\r\n");
+    client_expect(k, OK ":1\r\n" OK QUEUED "*1\r\n:2\r\n" EXPIRED);
     expect_closed(k);
     expect_closed(in_multi);
     client_check(r.admin, "GET n", "$1\r\n2\r\n");
+    rig_deinit(&r);
+}
+
+/* The client sends pipelines of slowly arriving commands, and waits for the replies of each. */
+TEST(a_connection_closes_between_two_pipelines)
+{
+    SCOPED_BUF reply = {0};
+    struct rig r;
+    rig_init(&r);
+    for (int length = 1; length <= 200; length = 2 * length + 1) {
+        struct client *k = open_as_ann(&r, 5000);
+        int errors = 0;
+        while (k->conn) {
+            for (int i = 0; i < length; i++, cluster_run(&r.c, 10)) {
+                assert_true(k->conn);
+                client_sendf(k, "INCR n");
+            }
+            for (int i = 0; i < length; i++) errors += client_reply(k, &reply).data[0] == '-';
+            cluster_run(&r.c, 5);
+        }
+        assert_true(errors == 0 || length > 40); /* Those take longer than the wind-down. */
+    }
     rig_deinit(&r);
 }
 

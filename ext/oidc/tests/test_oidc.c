@@ -130,7 +130,7 @@ OIDC_TEST(a_token_logs_in_with_auth_and_hello_until_it_expires)
     client_check(k, "ACL WHOAMI", "$8\r\noidc:ann\r\n");
     expect_user("", token_of(rig.key, "{}"), "$8\r\noidc:ann\r\n");
     expect_user("4f0c-not-a-user", token_of(rig.key, "{}"), "$8\r\noidc:ann\r\n");
-    cluster_run(rig.c, 3598000);
+    cluster_run(rig.c, 3596000);
     assert_non_null(k->conn);
     cluster_run(rig.c, 2100);
     assert_null(k->conn);

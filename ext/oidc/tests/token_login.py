@@ -88,6 +88,7 @@ def a_console_session_ends_with_its_token(env):
     n.kill()
     n.start("--http", f"127.0.0.1:{n.port + 1000}").cluster.wait_ready()
     if has_extension("console"):
+        until(30, "the node has the issuer's keys", lambda: request(n, "/api/login", body={"password": issuer.token()})[0] == 200)
         began = time.time()
         session = json.loads(request(n, "/api/login", body={"password": issuer.token(seconds=5)})[1])
         until(30, "the session ends", lambda: request(n, "/api/commands", session["token"], {"commands": [["PING"]]})[0] == 401)

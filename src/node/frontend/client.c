@@ -273,7 +273,7 @@ static void client_destroy(struct client *c)
     }
     reserved_set(c, RESERVED_NO);
     if (!n->lifecycle.dead) publish_order_client_gone(c);
-    if (login_has_ended(c) && !n->lifecycle.dead) {
+    if (login_winds_down(c) && !n->lifecycle.dead) {
         n->access.login_closes++;
         audit_event(n, c, "login-ended", NULL, 0);
     }
@@ -406,12 +406,14 @@ static size_t dispatch_input(struct client *c, struct bytes in)
             break;
         }
         if (!parse_next(c)) break;
-        if (login_excludes_command(c)) {
-            c->closing = true;
+        bool is_last = login_ends_connection(c) && !window_has_more(c) &&
+                       !(w.command && w.command->flags & CMD_NOAUTH && !login_has_ended(c));
+        if (is_last && !login_input_has_paused(c) && !c->conn->ended) {
             window_finish(c, false);
             break;
         }
         bool taken = !c->args.count || dispatch_command(c, w.command);
+        c->closing |= taken && is_last;
         if (taken)
             c->requests.held_since = c->requests.began_at = 0;
         else if (!c->requests.held_since)
@@ -436,10 +438,10 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
     node_begin_event(n);
     io_set_activity(n->io, "reading client commands", UINT32_MAX);
     if (!c) return in.size; /* the connection was rejected and is closing */
-    if (login_has_ended(c)) {
-        login_search_input(c, in);
-        if (client_wait_reason(c)) return client_update_pause(c), 0; /* see close_after_login */
-    }
+    bool had_ended = login_has_ended(c);
+    if (c->login) login_on_input(c, in);
+    if (had_ended && client_wait_reason(c))
+        return client_update_pause(c), 0; /* see close_after_login */
     client_requeue_lost(c);
     cluster_config_admit(c);
     c->active_at = n->now;
@@ -545,20 +547,25 @@ static bool is_recheck_due(const struct client *c)
     return (c->node->now / CLIENTS_TICK_NS + c->id) % 16 == 0;
 }
 
-/* Takes the next step towards closing a client whose login has ended (login.h). */
+/* Takes the next step towards closing a client whose login winds down (login.h). */
 static void close_after_login(struct client *c)
 {
     const struct client_login *l = c->login;
-    if (c->node->now - l->ends_at >= LOGIN_DRAIN_NS) return client_disconnect(c, false);
+    bool has_ended = login_has_ended(c), has_input = c->conn->input_bytes;
+    if (c->node->now >= l->ends_at + LOGIN_DRAIN_NS) return client_disconnect(c, false);
     node_schedule_tick(c->node, c->node->now);
-    if (!l->was_searched && !c->closing && c->conn->input_bytes && client_wait_reason(c)) {
+    if (has_ended && !l->was_searched && !c->closing && has_input && client_wait_reason(c)) {
         c->paused = false; /* so that client_data sees the input, and pauses the client again */
         io_conn_pause(c->conn, false);
     } else if (blocked_is_waiting(client_first_request(c))) {
-        client_disconnect(c, true);
-    } else if (!c->exec_tail && (c->in_bytes >= l->input_end || c->args.expected)) {
+        if (has_ended) client_disconnect(c, true);
+    } else if (!login_ends_connection(c) || !login_input_has_paused(c)) {
+        return;
+    } else if (has_ended ? !has_input || c->args.expected : !has_input && !c->replies.count) {
         c->closing = true;
         client_flush_replies(c);
+    } else if (has_input && !c->paused) {
+        yield_to_other_clients(c); /* runs the last command */
     }
 }
 

@@ -1,6 +1,7 @@
 /* Dispatches a client's command. The command is looked up and checked (redis/command/admission.h).
  * It is then queued for EXEC, handled by the node itself (server_commands.c), or sent to its groups
  * (execute.c). */
+#include "node/frontend/login.h"
 #include "redis/command/follow.h"
 #include "node/frontend/observer.h"
 #include "node/frontend/multi_state.h"
@@ -135,6 +136,7 @@ static bool is_admitted(struct client *c, const struct command *cmd, const struc
                         struct reply *out)
 {
     struct node *n = c->node;
+    if (login_excludes_command(c)) return reply_fail(out, FAILURE_LOGIN_ENDED), false;
     if (c->reserved && !reserved_admits(c, cmd, out)) return false;
     if (!dispatch_admits(c, c->multi ? multi_database(c) : c->db, cmd, a, out)) return false;
     if (c->labels.on_sentinel_port && !n->hooks.port_role->admits(cmd, out)) return false;

@@ -4,6 +4,8 @@
 #include "node/frontend/frontend.h"
 
 #define LIFETIME_MS_MAX (100ll * 365 * 86400 * 1000) /* so that the end fits in nanoseconds */
+/* A connection winds down for a tenth of its login, and at most this long. */
+constexpr uint64_t WIND_DOWN_NS_MAX = 2000 * MS;
 /* The limits of one search for a waiting AUTH. */
 #define SEARCH_BYTES_MAX    WINDOW_BYTES_MAX
 #define SEARCH_ATTEMPTS_MAX 16
@@ -21,19 +23,29 @@ void login_resume_waiting(struct node *n)
         if (c->wait == CLIENT_WAIT_LOGIN) client_resume(c, CLIENT_WAIT_LOGIN);
 }
 
-static void mark_ended(struct client_login *l, uint64_t input_end)
+static void mark_winding_down(struct client_login *l)
 {
     struct node *n = l->client->node;
-    timer_cancel(&n->timers, &l->timer);
-    l->input_end = input_end;
-    list_push(&n->access.ended_logins, &l->link);
+    if (list_empty(&l->link)) list_push(&n->access.ended_logins, &l->link);
     /* At once, because a command that an idle client sends before the close gets no reply. */
     timer_set(&n->timers, &n->loop.tick_timer, 0);
+}
+
+static void mark_ended(struct client_login *l, uint64_t input_end)
+{
+    timer_cancel(&l->client->node->timers, &l->timer);
+    l->input_end = input_end;
+    l->is_marked = true;
+    mark_winding_down(l);
 }
 
 static void on_timer(struct timer *t)
 {
     struct client_login *l = LIST_OF(t, struct client_login, timer);
+    if (!login_has_ended(l->client)) {
+        timer_set(&l->client->node->timers, t, l->ends_at);
+        return mark_winding_down(l);
+    }
     mark_ended(l, l->client->in_bytes + l->client->conn->input_bytes);
 }
 
@@ -52,8 +64,9 @@ void login_set(struct client *c, const struct login *login)
     struct client_login *l = c->login = mem_alloc(sizeof *l);
     *l = (struct client_login){
         c, {on_timer}, .ends_at = n->now + (uint64_t)left_ms * MS, .login = *login};
+    l->winds_down_at = l->ends_at - u64_min((l->ends_at - n->now) / 10, WIND_DOWN_NS_MAX);
     list_init(&l->link);
-    timer_set(&n->timers, &l->timer, l->ends_at);
+    timer_set(&n->timers, &l->timer, l->winds_down_at);
 }
 
 /* Returns true if the waiting command, which ends at `end`, is an AUTH that renews the login. */
@@ -73,11 +86,14 @@ static bool renew(struct client *c, const struct cmd_args *args, uint64_t end)
 }
 
 /* The search stops at any other command that may change the connection's user. */
-void login_search_input(struct client *c, struct bytes in)
+void login_on_input(struct client *c, struct bytes in)
 {
     struct client_login *l = c->login;
+    if (c->in_bytes + in.size > l->seen_end) l->input_at = c->node->now;
+    l->seen_end = c->in_bytes + in.size;
+    if (!login_has_ended(c)) return;
     /* If the timer is late, the time at which the input has arrived is unknown. */
-    if (list_empty(&l->link)) mark_ended(l, c->in_bytes);
+    if (!l->is_marked) mark_ended(l, c->in_bytes);
     if (l->was_searched) return;
     l->was_searched = true;
     struct resp_args parser = {0};

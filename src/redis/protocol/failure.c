@@ -42,6 +42,9 @@ static const struct row {
         "internal error: a command failed an assertion, which is a bug in synod; nothing was "
         "changed; the log of the node that ran it has details"),
     [FAILURE_NOAUTH] = REFUSED(NOAUTH, NULL),
+    /* Libraries take NOAUTH for a broken connection, and resend the whole pipeline. */
+    [FAILURE_LOGIN_ENDED] = REFUSED(ERR,
+        "the token of this connection has expired; nothing was changed, send the command again"),
     [FAILURE_NOPERM] = REFUSED(NOPERM, NULL),
     [FAILURE_SCRIPT_NOPERM] = REFUSED(ERR, NULL),
     [FAILURE_EXEC_LIMIT] = REFUSED(EXECABORT, NULL),

@@ -72,7 +72,8 @@ enum __attribute__((packed)) failure {
     FAILURE_SCRIPTING_DISABLED,
     FAILURE_MAX_CLIENTS,
     FAILURE_INTERNAL,
-    FAILURE_NOAUTH,        /* general */
+    FAILURE_NOAUTH, /* general */
+    FAILURE_LOGIN_ENDED,
     FAILURE_NOPERM,        /* general */
     FAILURE_SCRIPT_NOPERM, /* general: the same for redis.call, with the code that Redis uses */
     FAILURE_EXEC_LIMIT,    /* general: a limit discards a MULTI block */
