@@ -196,6 +196,7 @@ node_sources = files(
   'frontend/server_commands.c',
   'frontend/shutdown.c',
   'frontend/pubsub/gap.c',
+  'frontend/pubsub/losses.c',
   'frontend/pubsub/message_order.c',
   'frontend/pubsub/pubsub.c',
   'frontend/pubsub/pubsub_bus.c',

@@ -48,6 +48,7 @@ unit_files = [
   'test_lock_order.c',
   'test_lookahead.c',
   'test_membership.c',
+  'test_message_loss.c',
   'test_message_order.c',
   'test_mixed_limits.c',
   'test_multi.c',

@@ -128,7 +128,7 @@ TEST(keyspace_events_of_commands_and_of_expiry_arrive_in_commit_order)
     }
 }
 
-TEST(a_message_that_a_later_write_has_overtaken_is_dropped)
+TEST(a_message_that_a_later_write_has_overtaken_disconnects_its_subscribers)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 3);
@@ -144,7 +144,7 @@ TEST(a_message_that_a_later_write_has_overtaken_is_dropped)
     client_sendf(client_open(&c, (old + 2) % 3), COUNT_AND_PUBLISH("") " 1 n");
     expect_message(s, "2");
     cluster_run(&c, 2000);
-    client_check(s, "PING", PONG);
+    assert_true(!s->conn && !s->got.size);
     cluster_deinit(&c);
 }
 

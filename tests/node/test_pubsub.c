@@ -163,7 +163,8 @@ TEST(a_partitioned_leader_publishes_no_message_of_an_unchosen_command)
         if (i != leader) world_block(c.w, leader, i, true), world_block(c.w, i, leader, true);
     client_sendf(client_open(&c, leader), INCR_AND_PUBLISH " 1 a x");
     cluster_run(&c, 12000);
-    expect_no_more(s);
+    assert_true(!s->conn && !s->got.size);
+    s = subscriber(&c, leader);
     client_check(client_open(&c, leader), "PUBLISH c a", ":1\r\n"); /* PUBLISH needs no majority */
     client_expect(s, MESSAGE("a"));
     cluster_deinit(&c);
@@ -333,7 +334,7 @@ TEST(an_expiry_event_is_published_only_after_the_deletion_is_chosen)
     client_check(k, "SET b 1 PX 20", "+OK\r\n");
     cluster_kill(&c, (leader + 1) % 3), cluster_kill(&c, (leader + 2) % 3);
     cluster_run(&c, 2000);
-    expect_no_more(s);
+    assert_true(!s->conn && !s->got.size);
     cluster_deinit(&c);
 }
 
@@ -397,6 +398,7 @@ TEST(faults_never_duplicate_or_reorder_messages_and_delivery_resumes_afterwards,
         kills ? cluster_start(&c, a) : world_block(c.w, a, b, false);
         cluster_run(&c, 12000);
         if (!k->conn) k = client_open(&c, 0);
+        if (!s->conn) s = subscriber(&c, 1);
         client_sendf(k, "PUBLISH c %ld", ++sent);
         cluster_run(&c, 100);
         received = last_received(s, received);

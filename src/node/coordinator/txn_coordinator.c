@@ -331,6 +331,9 @@ static void retry_or_reply_unknown(const struct transaction *head, struct transa
 static void on_outcome(struct transaction *t, uint8_t outcome)
 {
     ASSERT(t->r || outcome == TXN_ABORTED);
+    /* These messages have missed their place in the order (txn_publish.c). */
+    if (outcome != TXN_ABORTED)
+        t->node->hooks.replica->discard(t->node, buf_bytes(&t->publishing.ordered));
     switch (outcome) {
     case TXN_COMMITTED:
         if (t->kind == TXN_KIND_LEADER_SCRIPT)

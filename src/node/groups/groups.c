@@ -243,7 +243,9 @@ static void publish_chosen(struct group *g)
         /* A leader has applied every entry of its earlier terms that can still take effect. */
         bool superseded = g->leading && b->term != g->term;
         if (state == BARRIER_WAIT && !superseded) return;
-        outbox_resolve_next(g, state == BARRIER_READY);
+        outbox_resolve_next(g, state == BARRIER_READY      ? OUTBOX_CHOSEN
+                               : state == BARRIER_NOT_DONE ? OUTBOX_NOT_DONE
+                                                           : OUTBOX_UNKNOWN);
     }
 }
 

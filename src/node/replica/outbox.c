@@ -22,6 +22,7 @@ void outbox_add(struct group *g, struct buf *messages, struct bytes keys,
     struct buf deliverable = {0};
     messages_take_deliverable(messages, &deliverable);
     if (!deliverable.size) return;
+    g->node->hooks.replica->announce(g->node, buf_bytes(&deliverable));
     struct outbox_entry *e = mem_zalloc(sizeof *e);
     e->barrier = *barrier;
     e->added_at = g->node->now;
@@ -48,11 +49,12 @@ const struct reply_barrier *outbox_next_barrier(const struct outbox *o)
     return o->unsent ? &o->unsent->barrier : NULL;
 }
 
-void outbox_resolve_next(struct group *g, bool chosen)
+void outbox_resolve_next(struct group *g, enum outbox_fate fate)
 {
     struct outbox_entry *e = g->leadership.outbox.unsent;
     g->leadership.outbox.unsent = e->next;
-    if (chosen)
+    if (fate == OUTBOX_UNKNOWN) g->node->hooks.replica->discard(g->node, buf_bytes(&e->messages));
+    if (fate == OUTBOX_CHOSEN)
         (void)g->node->hooks.replica->publish(g->node, buf_bytes(&e->messages),
                                               buf_bytes(&e->stamps), &e->receipt);
     buf_deinit(&e->messages), buf_deinit(&e->stamps);

@@ -28,6 +28,8 @@ struct message_receipt {
     uint64_t until; /* monotonic ns at which the wait ends regardless */
 };
 
+enum outbox_fate : uint8_t { OUTBOX_CHOSEN, OUTBOX_NOT_DONE, OUTBOX_UNKNOWN }; /* of a write */
+
 /* All zeroes are an empty outbox. */
 struct outbox {
     /* A queue in the order of evaluation. The entries before `unsent` await confirmation. */
@@ -45,9 +47,9 @@ struct outbox {
 void outbox_add(struct group *g, struct buf *messages, struct bytes keys,
                 const struct publisher *publisher, struct reply_barrier *barrier);
 /* Returns the barrier of the oldest messages that are not sent yet, or NULL. outbox_resolve_next
- * then publishes these messages if their write was `chosen`, and otherwise discards them. */
+ * then publishes these messages if their write was chosen, and otherwise discards them. */
 const struct reply_barrier *outbox_next_barrier(const struct outbox *o);
-void outbox_resolve_next(struct group *g, bool chosen);
+void outbox_resolve_next(struct group *g, enum outbox_fate fate);
 /* Removes the entries whose messages are confirmed, which releases their replies. */
 void outbox_remove_confirmed(struct group *g);
 /* Returns true if any outbox has unsent messages that were added at or before that time. */

@@ -43,6 +43,9 @@ struct replica_hooks {
     int64_t (*publish)(struct node *n, struct bytes messages, struct bytes stamps,
                        struct message_receipt *receipt);
     bool (*is_confirmed)(struct node *n, struct message_receipt *receipt);
+    /* losses_announce and losses_discard (frontend/pubsub/losses.h) */
+    void (*announce)(struct node *n, struct bytes messages);
+    void (*discard)(struct node *n, struct bytes messages);
     void (*txn_ended)(struct group *g, struct txn_id id);
     void (*slots_changed)(struct node *n);
     void (*unreadable)(struct node *n);      /* a read from the storage engine failed */

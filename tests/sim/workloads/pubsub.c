@@ -1,6 +1,7 @@
 #include "sim/workloads/pubsub.h"
 
 #include "base/array.h"
+#include "node/core/core.h"
 #include "sim/workloads/client.h"
 #include "sim/workloads/reply.h"
 
@@ -25,10 +26,12 @@ struct subscriber {
     uint64_t stale_since;
     uint32_t pings; /* PING replies since the cached value became stale */
     bool progress_required;
+    size_t first_owed; /* the first message that was sent after the subscription, or SIZE_MAX */
 };
 
 struct origin {
     uint32_t publisher, connection;
+    bool is_plain, is_acknowledged;
 };
 
 struct pubsub_workload {
@@ -37,10 +40,16 @@ struct pubsub_workload {
     struct buf message;         /* a byte of flags for each message number */
     size_t sending[PUBLISHERS]; /* the first message number of each publisher's pipeline */
     struct buf origins;         /* a struct origin for each message number */
+    size_t owed_end;            /* the number of messages when the faults ended */
     int64_t value;              /* the highest acknowledged value of the key */
     bool shares_cache; /* OWNER tracks with BCAST, and FILLER reads for it without tracking */
     bool quiet;
 };
+
+static struct origin *origin_of(const struct pubsub_workload *l, size_t message)
+{
+    return (struct origin *)(void *)l->origins.data + message;
+}
 
 static bool is_stale(const struct pubsub_workload *l, uint32_t i)
 {
@@ -69,7 +78,8 @@ static void put_message(struct pubsub_workload *l, struct sim_client *c, bool is
     char number[24];
     snprintf(number, sizeof number, is_plain ? "%zu:0" : "%zu", l->message.size);
     buf_u8(&l->message, 0);
-    buf_append(&l->origins, &(struct origin){c->id, c->connection_count}, sizeof(struct origin));
+    buf_append(&l->origins, &(struct origin){c->id, c->connection_count, is_plain},
+               sizeof(struct origin));
     (c->request_name ? sim_client_pipeline
                      : sim_client_begin)(c, is_plain ? "PUBLISH" : "an increment with PUBLISH");
     if (is_plain) return sim_client_put(c, "PUBLISH", "news", number);
@@ -136,6 +146,7 @@ static bool next_request(void *ctx, struct sim_client *c)
         h->connection = c->connection_count;
         h->step = STEP_HELLO;
         h->newest = 0;
+        h->first_owed = SIZE_MAX;
         memset(h->last_of, 0, sizeof h->last_of);
         for (size_t i = 0; i < l->message.size; i++) l->message.data[i] &= (uint8_t) ~(1 << c->id);
     }
@@ -228,6 +239,13 @@ static void cache_value(struct subscriber *h, struct bytes raw)
     (void)bytes_to_i64(reply_parse(raw).bytes, &h->value);
 }
 
+/* Nodes of an earlier release do not announce their channels. */
+static bool announces_losses(const struct sim *s, const struct sim_client *c)
+{
+    const struct member *m = &s->member[c->node];
+    return m->state == MEMBER_UP && node_cluster_version(m->node) >= 28;
+}
+
 static void on_result(void *ctx, struct sim_client *c, enum request_outcome how, struct bytes raw)
 {
     struct pubsub_workload *l = ctx;
@@ -235,6 +253,10 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     struct bytes item[3];
     if (c->id < PUBLISHERS && how == SEEN_REJECTED)
         mark(l, l->sending[c->id] + c->current, REJECTED);
+    if (c->id < PUBLISHERS && how == SEEN_DONE)
+        origin_of(l, l->sending[c->id] + c->current)->is_acknowledged = true;
+    if (how == SEEN_DONE && !strcmp(c->request_name, "SUBSCRIBE") && announces_losses(l->pool.s, c))
+        h->first_owed = l->message.size;
     if (how != SEEN_DONE || !strcmp(c->request[c->current].name, "PUBLISH")) return;
     if (c->id < PUBLISHERS) {
         int64_t value = reply_parse(reply_items(raw, item, 2) ? item[0] : raw).number;
@@ -263,6 +285,7 @@ struct pubsub_workload *pubsub_workload_new(struct sim *s)
         .ops = &ops_table, .ctx = l, .random = random, .count = PUBLISHERS + 2};
     client_pool_start(&l->pool, s);
     l->shares_cache = client_pool_draw(&l->pool, 0, 1);
+    for (uint32_t i = PUBLISHERS; i < l->pool.count; i++) l->subscriber[i].first_owed = SIZE_MAX;
     SIM_COUNT(s, pubsub_runs);
     return l;
 }
@@ -280,6 +303,7 @@ void pubsub_workload_require_progress(struct pubsub_workload *l)
 {
     if (!l) return;
     for (uint32_t i = PUBLISHERS; i < l->pool.count; i++) l->subscriber[i].progress_required = true;
+    l->owed_end = l->message.size;
     client_pool_extend_timeout(&l->pool);
 }
 
@@ -288,12 +312,32 @@ void pubsub_workload_stop_requests(struct pubsub_workload *l)
     if (l) l->quiet = true;
 }
 
+/* Returns the first message that subscriber `i` lacks although it is still connected, or SIZE_MAX.
+ * A plain PUBLISH needs no majority, so no other node may know of it if its own has failed. */
+static size_t find_missed(const struct pubsub_workload *l, uint32_t i)
+{
+    const struct subscriber *h = &l->subscriber[i];
+    if (h->connection != l->pool.client[i].connection_count) return SIZE_MAX;
+    for (size_t m = h->first_owed; m < l->owed_end; m++) {
+        const struct origin *o = origin_of(l, m);
+        bool may_vanish =
+            o->is_plain && o->connection != l->pool.client[o->publisher].connection_count;
+        if (o->is_acknowledged && !may_vanish && !(l->message.data[m] & 1 << i)) return m;
+    }
+    return SIZE_MAX;
+}
+
 bool pubsub_workload_made_progress(const struct pubsub_workload *l, char *missing, size_t size)
 {
-    for (uint32_t i = PUBLISHERS; l && i < l->pool.count; i++)
+    for (uint32_t i = PUBLISHERS; l && i < l->pool.count; i++) {
         if (l->subscriber[i].progress_required) {
             snprintf(missing, size, "subscriber %u received no message", i);
             return false;
         }
+        if (find_missed(l, i) == SIZE_MAX) continue;
+        snprintf(missing, size, "subscriber %u has missed message %zu, and is still connected", i,
+                 find_missed(l, i));
+        return false;
+    }
     return true;
 }

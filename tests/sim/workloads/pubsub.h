@@ -5,6 +5,7 @@
  * - a message is delivered at most once per connection, and in the order of the increments;
  * - a connection's messages keep their order, also in a pipeline with plain PUBLISH commands;
  * - no message of a rejected transaction is delivered;
+ * - a subscriber that stays connected gets the message of every acknowledged command;
  * - a stale cached value is eventually invalidated;
  * - every subscriber receives messages again after the faults have ended. */
 #ifndef SYNOD_SIM_WORKLOADS_PUBSUB_H

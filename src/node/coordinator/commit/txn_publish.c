@@ -22,9 +22,11 @@ void transaction_collect_messages(void *head, struct transaction *member)
     size_t before = p->ordered.size;
     if (!member->publishing.messages.size || !writes(t)) return;
     messages_take_deliverable(&member->publishing.messages, &p->ordered);
-    if (p->ordered.size > before)
-        message_stamp_put_publisher(&p->stamps, member->r->order.publisher);
-    t->machine.always_prepares = p->ordered.size > 0;
+    if (p->ordered.size == before) return;
+    message_stamp_put_publisher(&p->stamps, member->r->order.publisher);
+    t->node->hooks.replica->announce(t->node,
+                                     bytes_of(p->ordered.data + before, p->ordered.size - before));
+    t->machine.always_prepares = true;
 }
 
 static void add_written_key(void *ctx, struct lock_item item)

@@ -16,6 +16,12 @@ struct bytes gap_prefix(const struct gap *g, uint32_t i)
     return bytes_of(g->prefix[i].data, g->prefix[i].size);
 }
 
+struct bytes gap_prefix_of(struct bytes channel)
+{
+    return bytes_of(channel.data,
+                    channel.size < PREFIX_BYTES_MAX ? channel.size : PREFIX_BYTES_MAX);
+}
+
 static size_t common_size(struct bytes a, struct bytes b)
 {
     size_t size = 0;
@@ -42,7 +48,7 @@ void gap_add(struct gap *g, struct bytes channel)
     if (gap_affects(g, channel, false)) return;
     if (!g->prefix) g->prefix = mem_alloc((PREFIXES_MAX + 1) * sizeof *g->prefix);
     struct gap_prefix *p = &g->prefix[g->count++];
-    p->size = channel.size < PREFIX_BYTES_MAX ? channel.size : PREFIX_BYTES_MAX;
+    p->size = gap_prefix_of(channel).size;
     if (p->size) memcpy(p->data, channel.data, p->size);
     if (g->count > PREFIXES_MAX) merge_most_similar(g);
 }

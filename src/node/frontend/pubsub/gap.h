@@ -1,4 +1,4 @@
-/* A *gap* summarizes the channels of the messages that a full backlog has dropped, so that only
+/* A *gap* summarizes the channels of the messages that may be lost, so that only
  * their subscribers are disconnected. It is a few prefixes, one of which begins each such channel.
  * Further channels shorten the two most similar prefixes to one. A tenant's channels have a prefix
  * in common, so a flood of them does not extend the gap to the channels of others.
@@ -14,6 +14,8 @@ struct gap {
     uint32_t count;
 };
 
+/* Returns the part of the channel that a gap stores. */
+struct bytes gap_prefix_of(struct bytes channel);
 void gap_add(struct gap *g, struct bytes channel);
 /* Returns prefix number `i`, which is borrowed until the gap changes. */
 struct bytes gap_prefix(const struct gap *g, uint32_t i);

@@ -13,7 +13,9 @@
  *   'n' message                    A published message (redis/command/message.h).
  *   'o' stamps messages (blobs)    The messages of a write, which are dropped if they are late
  *                                  (message_order.c).
- *   'x' prefix (blob)              A full backlog has dropped messages for such channels (gap.h).
+ *   'x' prefix (blob)              The receiver has missed messages for such channels (losses.h).
+ *   'w' prefix (blob)              The sender announces such channels. Needs cluster version 28.
+ *   'W'                            The sender withdraws all its announcements. Likewise.
  *   's' blob                       Keys that were written (node->invalidation).
  *   'k' round:8                    SCRIPT KILL, sent in this round.
  *   'K' round:8                    The SCRIPT KILL of the receiver's round has aborted a script.
@@ -47,7 +49,7 @@ static struct peer *connected_peer(const struct node *n, uint16_t id)
     return p && p->out_ready ? p : NULL;
 }
 
-static void records_send(struct peer *p)
+void pubsub_records_send(struct peer *p)
 {
     struct buf *rows = &p->node->pubsub.bus->peer[node_position(p->id)].records;
     if (!rows->size) return;
@@ -59,10 +61,10 @@ static void records_send(struct peer *p)
     buf_deinit(rows);
 }
 
-static struct buf *record_begin(struct peer *p, uint8_t type)
+struct buf *pubsub_record_begin(struct peer *p, uint8_t type)
 {
     struct buf *rows = &p->node->pubsub.bus->peer[node_position(p->id)].records;
-    if (rows->size >= FRAME_BYTES) records_send(p);
+    if (rows->size >= FRAME_BYTES) pubsub_records_send(p);
     p->node->pubsub.bus->peers_due = true;
     buf_u8(rows, type);
     return rows;
@@ -70,7 +72,7 @@ static struct buf *record_begin(struct peer *p, uint8_t type)
 
 static void send_count(struct peer *p, const struct topic *t)
 {
-    struct buf *row = record_begin(p, 'c');
+    struct buf *row = pubsub_record_begin(p, 'c');
     buf_u8(row, t->kind);
     buf_blob(row, t->name);
     buf_varint(row, t->local_count);
@@ -95,27 +97,19 @@ static void update_echo(struct node *n, struct pubsub_peer *pp)
     pp->ack_due |= pp->echoed_round != before;
 }
 
-/* The report precedes all later messages, so that no subscriber continues after the gap. */
-static void report_gap(struct peer *p)
-{
-    struct gap *g = &p->node->pubsub.bus->peer[node_position(p->id)].gap;
-    for (uint32_t i = 0; i < g->count; i++) buf_blob(record_begin(p, 'x'), gap_prefix(g, i));
-    if (g->count) gap_clear(g);
-}
-
 static void send_changes(struct pubsub_bus *bus, struct peer *p)
 {
     struct pubsub_peer *pp = &bus->peer[node_position(p->id)];
     bool fresh = pp->up_since != p->up_since;
     pp->up_since = p->up_since;
-    report_gap(p);
+    losses_report(p);
     for (int kind = 0; fresh && kind < TOPIC_KINDS; kind++)
         LIST_FOR_EACH (struct topic, t, &bus->topics[kind], link)
             if (t->local_count) send_count(p, t);
     LIST_FOR_EACH (struct topic, topic, &bus->changed, changed) send_count(p, topic);
     update_echo(p->node, pp);
     if (!fresh && !pp->ack_due && !bus->round_due) return;
-    struct buf *row = record_begin(p, 'r');
+    struct buf *row = pubsub_record_begin(p, 'r');
     buf_u64(row, p->node->pubsub.round);
     buf_u64(row, pp->echoed_round);
     bool delayed = pp->echoed_round != pp->received_round;
@@ -129,19 +123,16 @@ static size_t backlog_bytes(const struct peer *p)
     return io_conn_backlog(p->out) + p->out_chunker.queued_bytes + p->out_frames.size;
 }
 
-static void enqueue(struct pubsub_bus *bus, const struct message *message)
+static void drop(struct pubsub_bus *bus, const struct message *message)
 {
-    if (bus->queue.size - bus->queue_at <= QUEUE_MAX) return message_put(&bus->queue, message);
     bus->dropped++;
-    gap_add(&bus->gap, message->channel);
+    gap_add(&bus->losses.missed, message->channel);
 }
 
-static void drop_message_for(struct peer *p, const struct message *message)
+static void enqueue(struct pubsub_bus *bus, const struct message *message)
 {
-    struct pubsub_bus *bus = p->node->pubsub.bus;
-    bus->dropped++;
-    gap_add(&bus->peer[node_position(p->id)].gap, message->channel);
-    bus->peers_due = true;
+    if (bus->queue.size - bus->queue_at > QUEUE_MAX) return drop(bus, message);
+    message_put(&bus->queue, message);
 }
 
 /* Queues the messages of one write for this node's subscribers, unless they are late. */
@@ -150,7 +141,7 @@ static void enqueue_in_order(struct pubsub_bus *bus, struct bytes stamps, struct
     struct message message;
     bool in_order = messages.size && message_order_admit(bus, stamps);
     for (struct reader r = reader_of(messages); message_next(&r, &message);)
-        in_order ? enqueue(bus, &message) : (void)bus->dropped++;
+        in_order ? enqueue(bus, &message) : drop(bus, &message);
 }
 
 /* The subscribers of one message. */
@@ -173,7 +164,7 @@ static void send_stamped(struct peer *p, struct bytes stamps)
 {
     struct buf *messages = &p->node->pubsub.bus->peer[node_position(p->id)].messages;
     if (!messages->size) return;
-    struct buf *row = record_begin(p, 'o');
+    struct buf *row = pubsub_record_begin(p, 'o');
     buf_blob(row, stamps);
     buf_blob(row, buf_bytes(messages));
     buf_deinit(messages);
@@ -182,8 +173,9 @@ static void send_stamped(struct peer *p, struct bytes stamps)
 static void send_message(struct peer *p, const struct message *message, struct bytes stamps)
 {
     struct pubsub_peer *pp = &p->node->pubsub.bus->peer[node_position(p->id)];
-    report_gap(p);
-    message_put(stamps.size ? &pp->messages : record_begin(p, 'n'), message);
+    losses_report(p);
+    losses_on_sent(p, message->channel);
+    message_put(stamps.size ? &pp->messages : pubsub_record_begin(p, 'n'), message);
     if (pp->messages.size > RECORD_BYTES) send_stamped(p, stamps);
     pp->ack_due = true; /* sends the round, which the peer acknowledges */
 }
@@ -195,11 +187,13 @@ static struct node_set send_to_nodes(struct node *n, const struct message *messa
 {
     struct node_set sent = {0};
     NODE_FOR_EACH (n, i) {
-        struct peer *p = connected_peer(n, i);
+        struct peer *p = node_peer(n, i);
         if (!p || (n->pubsub.bus->peer[node_position(i)].received_round && !node_set_has(nodes, i)))
             continue;
-        if (backlog_bytes(p) > QUEUE_MAX / 2) {
-            drop_message_for(p, message); /* leave the rest of the buffer for replication */
+        /* The rest of the buffer is for replication. */
+        if (!p->out_ready || backlog_bytes(p) > QUEUE_MAX / 2) {
+            n->pubsub.bus->dropped += p->out_ready;
+            losses_skip(p, message->channel);
             continue;
         }
         send_message(p, message, stamps);
@@ -262,11 +256,13 @@ bool pubsub_is_confirmed(struct node *n, struct message_receipt *receipt)
 {
     if (!receipt->round) return true;
     NODE_SET_FOR_EACH (position, &receipt->nodes) {
-        if (n->pubsub.bus->peer[position].acked_round < receipt->round && n->now < receipt->until &&
+        bool is_acked = n->pubsub.bus->peer[position].acked_round >= receipt->round;
+        if (!is_acked && n->now < receipt->until &&
             node_is_reachable(n, node_at_position(n, position))) {
             node_schedule_tick(n, 0);
             return false;
         }
+        if (!is_acked && n->nodes.peer[position]) losses_on_unconfirmed(n->nodes.peer[position]);
         node_set_remove(&receipt->nodes, position);
     }
     receipt->round = 0;
@@ -307,6 +303,7 @@ static void receive_round(struct peer *p, struct reader *r)
 {
     struct pubsub_peer *pp = &p->node->pubsub.bus->peer[node_position(p->id)];
     uint64_t round = reader_u64(r);
+    if (!pp->received_round) losses_on_peer_found(p);
     pp->ack_due |= round != pp->received_round;
     pp->received_round = round;
     uint64_t echoed = reader_u64(r);
@@ -315,6 +312,7 @@ static void receive_round(struct peer *p, struct reader *r)
     /* a later round is from before a restart */
     pp->synced_round = echoed <= p->node->pubsub.round ? echoed : 0;
     pp->acked_round = acked <= p->node->pubsub.round ? acked : 0;
+    losses_on_acked(p, pp->acked_round);
     node_mark_replies_ready(p->node);
     pp->lagging = flags & 1;
     p->node->invalidation.enabled |= pp->tracking = flags & 2;
@@ -331,7 +329,7 @@ static void receive_kill(struct peer *p, struct reader *r)
 {
     uint64_t round = reader_u64(r);
     if (!r->bad && txn_kill_scripts(p->node) && connected_peer(p->node, p->id))
-        buf_u64(record_begin(p, 'K'), round);
+        buf_u64(pubsub_record_begin(p, 'K'), round);
 }
 
 static void receive_killed(struct node *n, uint64_t round)
@@ -361,8 +359,8 @@ bool pubsub_on_frame(struct peer *p, struct bytes payload)
             receive_killed(p->node, reader_u64(&r));
         else if (type == 'o')
             receive_stamped(p, &r);
-        else if (type == 'x')
-            gap_add(&p->node->pubsub.bus->gap, reader_blob(&r));
+        else if (type == 'x' || type == 'w' || type == 'W')
+            losses_on_record(p, type, &r);
         else if (type == 's')
             tracking_invalidate(p->node, reader_blob(&r));
         else if (type == 'n' && message_next(&r, &message))
@@ -390,9 +388,9 @@ void pubsub_peer_lost(struct peer *p)
 {
     struct pubsub_peer *pp = &p->node->pubsub.bus->peer[node_position(p->id)];
     forget_node(p->node->pubsub.bus, node_position(p->id));
+    losses_on_peer_lost(p);
     if (!p->removed) return;
     buf_deinit(&pp->records);
-    gap_clear(&pp->gap);
     *pp = (struct pubsub_peer){0};
 }
 
@@ -425,18 +423,6 @@ static void deliver_to(void *ctx, struct topic *t)
             subscription_push(s, buf_bytes(&d->text));
     }
     d->steps -= (int64_t)(t->local_count * (20 + d->text.size / 8));
-}
-
-static void close_subscribers(struct pubsub_bus *bus)
-{
-    for (int kind = 0; kind < TOPIC_KINDS; kind++)
-        LIST_FOR_EACH (struct topic, t, &bus->topics[kind], link) {
-            if (!gap_affects(&bus->gap, t->name, kind == TOPIC_PATTERN)) continue;
-            LIST_FOR_EACH (struct subscription, s, &t->subscriptions, topic_link)
-                client_close_async(s->client, "pub/sub messages for this node were dropped, "
-                                              "because they exceeded its backlog; subscribe again");
-        }
-    gap_clear(&bus->gap);
 }
 
 static void deliver(struct pubsub_bus *bus)
@@ -475,7 +461,7 @@ void pubsub_kill_scripts(struct node *n, const struct request *r)
 {
     NODE_FOR_EACH (n, i)
         if (connected_peer(n, i))
-            buf_u64(record_begin(node_peer(n, i), 'k'), r ? r->task.pubsub.round : 0);
+            buf_u64(pubsub_record_begin(node_peer(n, i), 'k'), r ? r->task.pubsub.round : 0);
 }
 
 /* Returns true if all reachable peers have acknowledged the round. An unreachable peer receives all
@@ -572,7 +558,7 @@ static uint64_t send_invalidations(struct node *n, uint16_t id, struct bytes key
     struct peer *p = connected_peer(n, id);
     bool fits = p && backlog_bytes(p) + keys.size < QUEUE_MAX / 2;
     if (fits && (pp->missed_invalidations || keys.size))
-        buf_blob(record_begin(p, 's'), pp->missed_invalidations ? bytes_of(&all, 8) : keys);
+        buf_blob(pubsub_record_begin(p, 's'), pp->missed_invalidations ? bytes_of(&all, 8) : keys);
     pp->missed_invalidations = !fits && (pp->missed_invalidations || keys.size);
     return node_is_reachable(n, id) ? pp->acked_round : n->pubsub.round;
 }
@@ -612,7 +598,7 @@ static void send_to_peers(struct node *n)
     NODE_FOR_EACH (n, i) {
         if (!connected_peer(n, i)) continue;
         send_changes(bus, node_peer(n, i));
-        records_send(node_peer(n, i));
+        pubsub_records_send(node_peer(n, i));
         delays_echo |= bus->peer[node_position(i)].delay.since != 0;
     }
     bus->peers_due = delays_echo;
@@ -627,7 +613,7 @@ bool pubsub_end_iteration(struct node *n)
         buf_deinit(&n->pubsub.messages);
     }
     bus->route_steps = ITERATION_STEPS_MAX;
-    if (bus->gap.count) close_subscribers(bus);
+    losses_end_iteration(n);
     if (bus->queue.size) {
         io_set_activity(n->io, "delivering pub/sub messages", UINT32_MAX);
         deliver(bus);
@@ -687,7 +673,6 @@ void pubsub_free(struct node *n)
     for (uint16_t i = 1; i <= NODE_POSITIONS; i++) {
         forget_node(bus, i);
         buf_deinit(&bus->peer[i].records);
-        gap_clear(&bus->peer[i].gap);
     }
     map_deinit(&bus->by_name);
     map_deinit(&bus->bytes_by_user);
@@ -696,7 +681,7 @@ void pubsub_free(struct node *n)
     mem_free(n->frontend.tracking);
     buf_deinit(&n->invalidation.keys);
     buf_deinit(&bus->queue);
-    gap_clear(&bus->gap);
+    losses_deinit(&bus->losses);
     buf_deinit(&n->pubsub.messages);
     mem_free(bus);
 }

@@ -11,6 +11,7 @@
  *   topics.c             the table of topics and subscriptions
  *   pubsub_bus.c         the exchange between nodes, and delivery to subscribers
  *   message_order.c      the detection of messages that were overtaken
+ *   losses.c             the disconnection of subscribers that may have missed a message
  *   pubsub.c             the SUBSCRIBE and PUBSUB commands
  *   tracking.c           client-side caching, whose invalidations use the same bus
  *   tracking_command.c   the CLIENT TRACKING commands
@@ -19,7 +20,7 @@
 #ifndef SYNOD_NODE_FRONTEND_PUBSUB_BUS_H
 #define SYNOD_NODE_FRONTEND_PUBSUB_BUS_H
 
-#include "node/frontend/pubsub/gap.h"
+#include "node/frontend/pubsub/losses.h"
 #include "node/router/request.h"
 #include "redis/command/message.h"
 
@@ -49,7 +50,7 @@ struct subscription {
      * it. Once it is leaving, they follow no later reply than `last_seq`, and precede `end_seq`. */
     uint64_t begin_seq, last_seq, end_seq;
     uint32_t user_id; /* the user that has subscribed, which AUTH does not change */
-    bool leaving;
+    bool leaving, has_had_message;
 };
 
 /* The subscriptions of one client. */
@@ -101,7 +102,6 @@ struct pubsub_peer {
     /* True if client-side caching invalidations for the peer were dropped, so the peer must make
      * its tracking clients discard all cached keys. */
     bool missed_invalidations;
-    struct gap gap; /* the dropped messages that have not been reported to the peer */
     /* encoded pub/sub updates to send to the peer at the end of this event loop iteration */
     struct buf records;
     struct buf messages; /* the peer's share of the messages that pubsub_publish is routing */
@@ -147,7 +147,7 @@ struct pubsub_bus {
     /* The progress of matching the oldest undelivered message against the subscribed channels and
      * patterns, which may take many event loop iterations. */
     struct topic_search delivery;
-    struct gap gap;   /* the dropped messages whose subscribers are still open */
+    struct losses losses;
     bool lagging;     /* the queue is long, so publishers should wait */
     uint64_t dropped; /* number of messages dropped because they were late or a queue was full */
 };
@@ -190,6 +190,8 @@ void subscriber_finish_leaving(struct client *c, uint64_t seq);
 /* Sends an encoded message between the confirmations that begin and end the subscription. Closes
  * the client instead if it has too much unread output. */
 void subscription_push(struct subscription *s, struct bytes push);
+/* Returns false while the subscription has had no message, and its confirmation waits for peers. */
+bool subscription_has_begun(const struct subscription *s);
 /* Returns one of the client's subscriptions, and a leaving one only if there is no other. The
  * client must have a `subscriber`. */
 struct subscription *subscriber_any(const struct client *c);
@@ -221,6 +223,10 @@ static inline bool pubsub_changes_subscriptions(const struct command *cmd)
 bool message_order_admit(struct pubsub_bus *bus, struct bytes stamps);
 
 /* ---- pubsub_bus.c ---- */
+/* Begins a record for a connected peer, and returns the buffer for its fields. Records are sent at
+ * the end of the loop iteration, or by pubsub_records_send. */
+struct buf *pubsub_record_begin(struct peer *p, uint8_t type);
+void pubsub_records_send(struct peer *p);
 /* Sends encoded messages to the nodes that have subscribers for them, and adds these nodes to the
  * receipt. `stamps` describes the write that caused the messages, and may be empty. Returns the
  * number of subscribers, or -1 if the patterns were too costly to match at once. */

@@ -235,6 +235,7 @@ void subscription_push(struct subscription *s, struct bytes push)
     struct subscriber *all = c->subscriber;
     uint64_t seq = s->begin_seq > all->message_seq ? s->begin_seq : all->message_seq;
     all->message_seq = seq;
+    s->has_had_message = true;
     if (s->leaving && seq > s->last_seq) seq = s->last_seq;
     if (seq < c->replies.seq || c->exec_tail || c->replies.seq < c->pushes_after)
         return client_push_or_close(c, push);
@@ -242,6 +243,15 @@ void subscription_push(struct subscription *s, struct bytes push)
     if (!client_admit_push(c, c->requests.bytes, push.size)) return;
     buf_append_bytes(&r->reply, push);
     client_charge_bytes(c, r, push.size);
+}
+
+bool subscription_has_begun(const struct subscription *s)
+{
+    struct client *c = s->client;
+    uint64_t ahead = s->begin_seq - c->replies.seq;
+    if (ahead >= c->replies.count || s->has_had_message) return true;
+    const struct request *r = client_reply_at(c, (uint32_t)ahead)->request;
+    return !r || r->state == REQUEST_DONE;
 }
 
 struct subscription *subscriber_any(const struct client *c)
