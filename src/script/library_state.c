@@ -237,31 +237,66 @@ static bool restore(lua_State *L, struct library_state *s)
     return restored;
 }
 
-/* ---- counters ---- */
+/* ---- state that a later call would miss ---- */
 
-/* Pops two values. Returns true if they are different numbers. */
-static bool pop_changed_number(lua_State *L)
+static bool is_scalar(int type)
 {
-    bool changed = lua_type(L, -1) == LUA_TNUMBER && lua_type(L, -2) == LUA_TNUMBER &&
-                   islessgreater(lua_tonumber(L, -1), lua_tonumber(L, -2));
+    return type == LUA_TNUMBER || type == LUA_TSTRING || type == LUA_TBOOLEAN;
+}
+
+/* Pops the saved value and the present one. Returns true if a number, string or flag has changed,
+ * or if a flag has appeared. Anything else that replaces nil counts as a cache. */
+static bool pop_changed_scalar(lua_State *L)
+{
+    int saved = lua_type(L, -1);
+    bool is_nan = saved == LUA_TNUMBER && isnan(lua_tonumber(L, -1));
+    bool changed = saved == LUA_TNIL ? lua_isboolean(L, -2)
+                                     : is_scalar(saved) && !is_nan && !lua_rawequal(L, -1, -2);
     lua_pop(L, 2);
     return changed;
 }
 
-/* These two functions return the name of a changed number, or NULL. The items of a list do not
- * count, because lists serve as scratch space. */
+static bool is_named_flag(lua_State *L)
+{
+    return lua_type(L, -2) == LUA_TSTRING && lua_isboolean(L, -1);
+}
+
+static int count_flags(lua_State *L, int table)
+{
+    int count = 0;
+    for (lua_pushnil(L); lua_next(L, table); lua_pop(L, 1)) count += is_named_flag(L);
+    return count;
+}
+
+/* These functions return the name of such a change, or NULL. The items of a list do not count,
+ * because lists serve as scratch space. */
+static const char *added_flag(lua_State *L, int table, int copy)
+{
+    int saved = lua_gettop(L) + 1;
+    lua_newtable(L);
+    for (int at = LIST_FIRST + 1, end = list_end(L, copy); at < end; at += 2) {
+        lua_rawgeti(L, copy, at), lua_pushboolean(L, true);
+        lua_rawset(L, saved);
+    }
+    for (lua_pushnil(L); lua_next(L, table); lua_settop(L, saved + 1))
+        if (is_named_flag(L) && !push_entry(L, saved, saved + 1)) return lua_tostring(L, saved + 1);
+    return NULL;
+}
+
 static const char *changed_field(lua_State *L, int table, int copy)
 {
+    int flags = 0;
     for (int at = LIST_FIRST + 1, end = list_end(L, copy); at < end; at += 2) {
         lua_rawgeti(L, copy, at);
         if (lua_type(L, -1) == LUA_TSTRING) {
             (void)push_entry(L, table, lua_gettop(L));
             lua_rawgeti(L, copy, at + 1);
-            if (pop_changed_number(L)) return lua_tostring(L, -1);
+            flags += lua_isboolean(L, -1);
+            if (pop_changed_scalar(L)) return lua_tostring(L, -1);
         }
         lua_pop(L, 1);
     }
-    return NULL;
+    return count_flags(L, table) > flags ? added_flag(L, table, copy) : NULL;
 }
 
 static const char *changed_upvalue(lua_State *L, int function, int copy)
@@ -270,13 +305,13 @@ static const char *changed_upvalue(lua_State *L, int function, int copy)
     for (int at = LIST_FIRST, end = list_end(L, copy); at < end; at++) {
         const char *name = lua_getupvalue(L, function, at - LIST_FIRST + 1);
         lua_rawgeti(L, copy, at);
-        if (pop_changed_number(L)) return name;
+        if (pop_changed_scalar(L)) return name;
     }
     return NULL;
 }
 
-/* Only numbers count, because a library that fills a cache or initializes a variable on first use
- * is right without its earlier state. */
+/* A library that fills a cache or initializes a variable on first use is right without its earlier
+ * state. */
 void library_state_end_call(struct script_engine *e, lua_State *L)
 {
     if (!e->library || !e->library->changed || e->library->ref == LUA_NOREF) return;
@@ -290,7 +325,7 @@ void library_state_end_call(struct script_engine *e, lua_State *L)
             (lua_istable(L, object) ? changed_field : changed_upvalue)(L, object, object + 1);
         if (!name) continue;
         lua_pushfstring(L,
-                        "ERR the function changed the number '%s' of its library, which synod "
+                        "ERR the function changed the variable '%s' of its library, which synod "
                         "resets for every call; nothing was changed. Keep it in a key, or declare "
                         "it inside the function",
                         name);

@@ -313,22 +313,27 @@ TEST(no_change_to_a_variable_of_a_library_reaches_the_next_call)
 
 TEST(a_call_that_counts_in_a_variable_of_its_library_fails_and_writes_nothing)
 {
-    static const char *const counters[] = {"n = n + 1", "t.x = t.x + 1", "put(t)"};
+    static const char *const counters[] = {"n = n + 1",       "n = 'closed'", "n = nil",
+                                           "t.x = t.x + 1",   "put(t)",       "t.x = false",
+                                           "t.closed = true", "none = true"};
+    static const char *const names[] = {"'n'", "'n'", "'n'",      "'x'",
+                                        "'x'", "'x'", "'closed'", "'none'"};
+    enum { CHANGES = sizeof counters / sizeof *counters };
     static const char *const caches[] = {"none = none or 1", "t.y = t.y or 2", "t[1] = 7",
                                          "n = 1 n = 0"};
     struct fixture f;
     char code[1000];
     fixture_init(&f);
-    for (size_t i = 0; i < 7; i++) {
+    for (size_t i = 0; i < CHANGES + 4; i++) {
         snprintf(
             code, sizeof code,
             "%s redis.register_function('f', function() %s return redis.call('incr', 'k') end)",
-            VARIABLES, i < 3 ? counters[i] : caches[i - 3]);
+            VARIABLES, i < CHANGES ? counters[i] : caches[i - CHANGES]);
         const char *reply = call(&f, "f", code);
-        if (i < 3)
-            assert_non_null(strstr(reply, i ? "the number 'x'" : "the number 'n'"));
+        if (i < CHANGES)
+            assert_non_null(strstr(reply, names[i]));
         else
-            assert_int_equal(atoi(reply), i - 2);
+            assert_int_equal(atoi(reply), i - CHANGES + 1);
     }
     fixture_deinit(&f);
 }
@@ -337,13 +342,13 @@ TEST(a_counter_is_found_whatever_the_calls_before_it_have_done)
 {
     static const char code[] =
         VARIABLES "redis.register_function('counts', function() n = n + 1 end) "
-                  "redis.register_function('removes', function() t.x = nil return 1 end) "
+                  "redis.register_function('removes', function() t.sub = nil return 1 end) "
                   "redis.register_function('resumes', function() return co() end)";
     struct fixture f;
     fixture_init(&f);
     for (int i = 0; i < 6; i++) {
         assert_string_equal(call(&f, i < 3 ? "removes" : "resumes", code), "1");
-        assert_non_null(strstr(call(&f, "counts", code), "the number 'n'"));
+        assert_non_null(strstr(call(&f, "counts", code), "the variable 'n'"));
     }
     fixture_deinit(&f);
 }
