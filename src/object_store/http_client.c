@@ -141,12 +141,14 @@ static size_t on_body(char *data, size_t one, size_t size, void *ctx)
 static size_t on_header(char *data, size_t one, size_t size, void *ctx)
 {
     struct http_call *call = ctx;
-    char line[128];
+    char line[sizeof call->version_id + 32];
     (void)one;
     snprintf(line, sizeof line, "%.*s", (int)size, data);
     if (strncasecmp(line, "etag:", 5) == 0) call->has_etag = true;
     if (strncasecmp(line, "x-amz-bucket-region:", 20) == 0)
         (void)sscanf(line + 20, " %63[a-z0-9-]", call->bucket_region);
+    if (strncasecmp(line, "x-amz-version-id:", 17) == 0)
+        (void)sscanf(line + 17, " %1024[!-~]", call->version_id);
     return size;
 }
 
@@ -239,7 +241,7 @@ enum http_outcome http_client_call(struct http_client *c, struct http_call *call
     buf_clear(call->reply);
     call->status = 0;
     call->has_etag = false;
-    call->bucket_region[0] = 0;
+    call->bucket_region[0] = call->version_id[0] = 0;
     for (const char *line = call->headers; *line && code == CURLE_OK; line += strlen(line) + 1) {
         struct curl_slist *longer = c->curl.slist_append(headers, line);
         if (longer)

@@ -34,6 +34,7 @@ struct http_call {
     long status;
     bool has_etag;
     char bucket_region[64]; /* the header x-amz-bucket-region, or "" */
+    char version_id[1025];  /* the header x-amz-version-id, or "" */
 };
 
 enum http_outcome {

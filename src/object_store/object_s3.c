@@ -28,6 +28,7 @@ enum {
     STALL_TIMEOUT_DEFAULT_S = 15,
     PAGE_BYTES_MAX = 4 << 20, /* a page has 1000 keys of at most 1 KiB each */
     SMALL_REPLY_BYTES_MAX = 64 << 10,
+    VERSIONS_MAX = 16, /* that a delete removes; only repeated puts add any */
     TOKEN_SIZE = 4096,
     BUCKET_SIZE = 64,
     HOST_SIZE = 300,
@@ -137,6 +138,13 @@ static bool is_transient(const struct exchange *x)
            strcmp(x->code, "ConditionalRequestConflict") == 0;
 }
 
+static void note_versions(struct s3_store *s, enum object_versions state)
+{
+    enum object_versions known = s->store.versions;
+    while (known < state && !atomic_compare_exchange_weak(&s->store.versions, &known, state))
+        continue;
+}
+
 static enum http_outcome call_signed(struct s3_store *s, struct exchange *x,
                                      struct object_error *error)
 {
@@ -151,6 +159,7 @@ static enum http_outcome call_signed(struct s3_store *s, struct exchange *x,
     x->http.secret_key = x->keys.secret_key;
     outcome = http_client_call(s->http, &x->http, error);
     buf_deinit(&headers);
+    if (*x->http.version_id) note_versions(s, OBJECT_VERSIONS_SEEN);
     if (outcome != HTTP_REPLIED) return outcome;
     atomic_store(&s->has_replied, true);
     if (x->http.status >= 300)
@@ -193,7 +202,8 @@ static enum object_status send_request(struct s3_store *s, const char *name, str
     SCOPED_BUF url = {0};
     buf_printf(&url, "%s%s%s", s->scheme, s->host, s->bucket_path);
     if (name)
-        buf_printf(&url, "/%s%s%c", s->prefix, name, 0);
+        buf_printf(&url, "/%s%s%s%s%c", s->prefix, name, r->query ? "?" : "",
+                   r->query ? r->query : "", 0);
     else
         buf_printf(&url, "%s?%s%c", *s->bucket_path ? "" : "/", r->query, 0);
     x->http.method = r->method;
@@ -263,19 +273,56 @@ static enum object_status s3_get(struct object_store *store, const char *name, s
     return strcmp(x.code, "NoSuchKey") == 0 ? OBJECT_NOT_FOUND : unexpected_reply(s, &x, error);
 }
 
-static enum object_status s3_remove(struct object_store *store, const char *name,
-                                    struct object_error *error)
+/* Deletes one version, or with NULL the object. With versioning, that only hides it. */
+static enum object_status send_delete(struct s3_store *s, const char *name, const char *version,
+                                      struct object_error *error)
 {
-    struct s3_store *s = (struct s3_store *)store;
-    SCOPED_BUF reply = {0};
-    struct exchange x = {{.method = "DELETE"},
+    SCOPED_BUF reply = {0}, query = {0};
+    buf_printf(&query, "versionId=");
+    s3_append_encoded(&query, bytes_str(version ? version : ""));
+    buf_u8(&query, 0);
+    struct exchange x = {{.method = "DELETE", .query = version ? (const char *)query.data : NULL},
                          {.reply_size_max = SMALL_REPLY_BYTES_MAX, .reply = &reply}};
     enum object_status result = send_request(s, name, &x, error);
     bool deleted = x.http.status == 204 || (x.http.status == 200 && !reply.size) ||
                    strcmp(x.code, "NoSuchKey") == 0;
+    if (!version && *x.http.version_id) note_versions(s, OBJECT_VERSIONS_KEPT);
+    /* The permission is missing, or the version is locked. MinIO reports that with 400. */
+    if (result == OBJECT_DONE && version && (x.http.status == 403 || x.http.status == 400))
+        return OBJECT_EXISTS;
     if (result == OBJECT_TOO_LARGE || (result == OBJECT_DONE && !deleted))
         result = unexpected_reply(s, &x, error);
     return result;
+}
+
+/* Deleting the current version uncovers the one before. Returns OBJECT_EXISTS if one stays. */
+static enum object_status remove_versions(struct s3_store *s, const char *name,
+                                          struct object_error *error)
+{
+    SCOPED_BUF reply = {0};
+    for (int i = 0; i < VERSIONS_MAX; i++) {
+        struct exchange x = {{.method = "GET", .first_byte = true},
+                             {.reply_size_max = SMALL_REPLY_BYTES_MAX, .reply = &reply}};
+        enum object_status result = send_request(s, name, &x, error);
+        if (result != OBJECT_DONE && result != OBJECT_TOO_LARGE) return result;
+        if (strcmp(x.code, "NoSuchKey") == 0) return OBJECT_DONE;
+        /* An object from before the versioning has the id "null", which a server may omit. */
+        result = send_delete(s, name, *x.http.version_id ? x.http.version_id : "null", error);
+        if (result != OBJECT_DONE) return result;
+        note_versions(s, OBJECT_VERSIONS_DELETED);
+    }
+    return OBJECT_EXISTS;
+}
+
+static enum object_status s3_remove(struct object_store *store, const char *name,
+                                    struct object_error *error)
+{
+    struct s3_store *s = (struct s3_store *)store;
+    if (store->versions == OBJECT_VERSIONS_NONE) return send_delete(s, name, NULL, error);
+    enum object_status result = remove_versions(s, name, error);
+    if (result != OBJECT_EXISTS) return result;
+    note_versions(s, OBJECT_VERSIONS_KEPT);
+    return send_delete(s, name, NULL, error);
 }
 
 /* ---- listing ---- */

@@ -113,6 +113,11 @@ enum object_status object_store_list(struct object_store *store,
     return describe(store, "list", listing->prefix, result, error);
 }
 
+enum object_versions object_store_versions(const struct object_store *store)
+{
+    return store->versions;
+}
+
 enum object_status object_store_delete(struct object_store *store, const char *name,
                                        struct object_error *error)
 {

@@ -87,7 +87,17 @@ enum object_status object_store_list(struct object_store *store,
                                      const struct object_listing *listing,
                                      struct object_error *error);
 
-/* Deletes an object. Deleting an object that does not exist succeeds. */
+/* What this process has learned of a bucket with versioning. The state only advances. */
+enum object_versions : uint8_t {
+    OBJECT_VERSIONS_NONE,
+    OBJECT_VERSIONS_SEEN,
+    OBJECT_VERSIONS_DELETED, /* Every delete so far has removed the object's versions. */
+    OBJECT_VERSIONS_KEPT,    /* One has only hidden them. */
+};
+[[nodiscard]] enum object_versions object_store_versions(const struct object_store *store);
+
+/* Deletes an object, and its versions if that is permitted. Deleting an object that does not exist
+ * succeeds. */
 enum object_status object_store_delete(struct object_store *store, const char *name,
                                        struct object_error *error);
 
@@ -122,6 +132,7 @@ struct object_store {
     const struct object_store_ops *ops;
     const char *location;
     atomic_bool cancelled;
+    _Atomic enum object_versions versions;
 };
 
 bool object_name_is_valid(const char *name);

@@ -28,6 +28,7 @@ void s3_append_headers(struct buf *out, const struct s3_request *r, const char *
         }
     }
     if (r->if_absent) buf_printf(out, "if-none-match: *%c", 0);
+    if (r->first_byte) buf_printf(out, "range: bytes=0-0%c", 0);
     if (session_token) buf_printf(out, "x-amz-security-token: %s%c", session_token, 0);
     buf_u8(out, 0);
 }

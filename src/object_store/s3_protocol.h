@@ -7,10 +7,12 @@
 
 struct s3_request {
     const char *method;
-    /* For a listing. Percent-encoded and sorted by name, because libcurl 7 signs it as it is. */
+    /* For a listing or a version. Percent-encoded and sorted by name, because libcurl 7 signs it as
+     * it is. */
     const char *query;
     struct bytes body;
     bool if_absent;
+    bool first_byte; /* of the object is enough */
 };
 
 /* Appends the request's headers in the form of http_call.headers. libcurl adds the date and the

@@ -197,6 +197,20 @@ def a_create_whose_reply_is_lost_succeeds_only_for_its_own_data(env):
 
 
 @scenario(needs_server=False)
+def a_delete_removes_each_version_and_only_hides_the_object_if_that_is_denied(env):
+    def version(name):
+        return answer(206, "x", f'ETag: "1"\r\nx-amz-version-id: {name}\r\n')
+    written = answer(200, "", 'ETag: "1"\r\nx-amz-version-id: b\r\n')
+    for replies, queries in (([version("b+/"), answer(204), version("a"), answer(204), s3_error(404, "NoSuchKey")], ["versionId=b%2B%2F", "versionId=a"]),
+                             ([version("b"), s3_error(403, "AccessDenied"), answer(204)], ["versionId=b", ""])):
+        server = ScriptedServer(env, written, *replies)
+        store = server.store()
+        store.expect("put a/1 x", "done")
+        store.expect("delete a/1", "done")
+        expect((sent := [r.path.partition("?")[2] for r in server.requests if r.command == "DELETE"]) == queries, sent)
+
+
+@scenario(needs_server=False)
 def a_server_without_conditional_writes_is_refused(env):
     server = ScriptedServer(env, stored())
     server.store().expect_failure("create a/1 x", "ignores If-None-Match")

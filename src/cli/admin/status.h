@@ -67,6 +67,8 @@
  *   erasure        an object (docs/how-to/erase.md). Its times are Unix ms, and 0 if unknown:
  *     erased_ms, backup_erased_ms
  *                  data that was deleted earlier is gone from the nodes; from the backup (optional)
+ *     backup_has_versions
+ *                  present if the node has seen that the bucket has versioning
  *     now_ms, requested_ms, due_ms
  *                  the node's time; the last request; the start of the next automatic erasure
  *     age_max_ms, overdue

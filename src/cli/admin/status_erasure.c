@@ -24,6 +24,9 @@ static void print_times(FILE *out, const json_t *e)
     } else if (json_object_get(e, "backup_erased_ms")) {
         fputs(", but not yet from the backup", out);
     }
+    if (json_object_get(e, "backup_has_versions"))
+        fputs(" (the bucket has versioning; see docs/how-to/erase.md for the versions that remain)",
+              out);
 }
 
 static void print_obstacles(FILE *out, const json_t *e)

@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "node/cluster/cluster.h"
 #include "node/frontend/server_commands.h"
+#include "object_store/object_store.h"
 
 #include <inttypes.h>
 #include <jansson.h>
@@ -236,6 +237,8 @@ static void put_status(struct node *n, json_t *cluster)
         "percent", r->percent, "causes", causes_of(n, r), "removed_nodes", removed_nodes(n));
     if (n->ring.backup_id)
         json_object_set_new(o, "backup_erased_ms", json_integer(backup_erased_ms(n)));
+    if (n->config.backup_store && object_store_versions(n->config.backup_store))
+        json_object_set_new(o, "backup_has_versions", json_true());
     json_object_set_new(cluster, "erasure", o);
 }
 

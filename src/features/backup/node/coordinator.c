@@ -687,7 +687,9 @@ struct archive_tickets backup_archive_tickets(struct node *n)
     if (!c || !c->view.status.last_index || c->fenced || c->view.status.owner != c->owner ||
         c->index.archive.cluster != n->ring.backup_id)
         return (struct archive_tickets){0};
-    bool is_swept = !c->sweep.running && c->sweep.result == ARCHIVE_END;
+    enum object_versions versions = object_store_versions(n->config.backup_store);
+    bool is_swept = !c->sweep.running && c->sweep.result == ARCHIVE_END &&
+                    (versions == OBJECT_VERSIONS_NONE || versions == OBJECT_VERSIONS_DELETED);
     return (struct archive_tickets){c->view.status.ticket + 2,
                                     is_swept ? c->sweep.floor.ticket : 0};
 }
