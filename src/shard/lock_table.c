@@ -61,9 +61,19 @@ uint64_t locks_item_dbs(struct lock_item i)
     return i.mode == LOCK_RECORD && !is_catalog(i.mode, i.key) ? 0 : 1ull << i.db;
 }
 
-static struct bytes item_prefixes(struct lock_item i)
+struct prefixes {
+    uint8_t db;
+    struct bytes list; /* of blobs */
+};
+
+static struct prefixes item_prefixes(struct lock_item i)
 {
-    return keys_suffix(i.key, 2);
+    return (struct prefixes){i.db, keys_suffix(i.key, 2)};
+}
+
+static struct prefixes owner_prefixes(const struct lock_owner *o)
+{
+    return (struct prefixes){o->prefix_db, buf_bytes(&o->prefixes)};
 }
 
 /* ---- databases ---- */
@@ -80,13 +90,13 @@ static void dbs_add(struct lock_dbs *dbs, struct lock_item i)
 /* The summary of a list of lock items. */
 struct group_use {
     struct lock_dbs dbs;
-    bool searches;
+    uint64_t searches; /* the databases with a prefix lock */
 };
 
 static void group_use_add(struct group_use *use, struct lock_item i)
 {
     dbs_add(&use->dbs, i);
-    use->searches |= i.mode == LOCK_PREFIX;
+    use->searches |= (uint64_t)(i.mode == LOCK_PREFIX) << i.db;
 }
 
 static struct group_use group_use_of(struct bytes items)
@@ -99,7 +109,7 @@ static struct group_use group_use_of(struct bytes items)
 
 static bool uses_any(struct group_use use, uint64_t dbs)
 {
-    return dbs == LOCK_ALL_DBS || dbs & (use.dbs.used | (use.searches ? 1 : 0));
+    return dbs == LOCK_ALL_DBS || dbs & (use.dbs.used | use.searches);
 }
 
 /* A scan conflicts with every writer of its database. It also conflicts with another scan, because
@@ -119,11 +129,13 @@ static bool are_blobs(struct bytes list)
 }
 
 /* Returns true if a prefix lock conflicts with a lock on `key` in this mode. */
-static bool prefixes_cover(struct bytes prefixes, enum lock_mode mode, uint8_t db, struct bytes key)
+static bool prefixes_cover(struct prefixes prefixes, enum lock_mode mode, uint8_t db,
+                           struct bytes key)
 {
     if (mode == LOCK_RECORD) return is_catalog(mode, key);
-    if (keys_name_db(db, key) != keys_name_db(0, key)) return false;
-    for (struct reader r = reader_of(prefixes); mode == LOCK_EXCLUSIVE && reader_remaining(&r);) {
+    if (keys_name_db(db, key) != keys_name_db(prefixes.db, key)) return false;
+    for (struct reader r = reader_of(prefixes.list);
+         mode == LOCK_EXCLUSIVE && reader_remaining(&r);) {
         struct bytes prefix = reader_blob(&r);
         if (prefix.size <= key.size && bytes_equal(prefix, bytes_of(key.data, prefix.size)))
             return true;
@@ -131,7 +143,7 @@ static bool prefixes_cover(struct bytes prefixes, enum lock_mode mode, uint8_t d
     return false;
 }
 
-static bool prefixes_cover_items(struct bytes prefixes, struct bytes items)
+static bool prefixes_cover_items(struct prefixes prefixes, struct bytes items)
 {
     struct reader r = reader_of(items);
     for (struct lock_item i; locks_next_item(&r, &i);)
@@ -156,9 +168,9 @@ static bool item_is_valid(struct lock_item i)
 {
     if (i.mode > LOCK_PREFIX || i.db >= KEYS_DATABASES) return false;
     if (i.mode < LOCK_RECORD) return true;
-    if (i.key.size < 2 || (i.db && i.mode != LOCK_GROUP)) return false;
+    if (i.key.size < 2 || (i.db && i.mode != LOCK_GROUP && i.mode != LOCK_PREFIX)) return false;
     if (i.mode == LOCK_CLEAR) return i.key.size == CLEAR_KEY_BYTES && locks_item_dbs(i);
-    return i.mode != LOCK_PREFIX || are_blobs(item_prefixes(i));
+    return i.mode != LOCK_PREFIX || are_blobs(item_prefixes(i).list);
 }
 
 bool locks_items_valid(struct bytes items)
@@ -327,22 +339,24 @@ static bool locks_many(const struct lock_owner *o)
 
 bool locks_owner_uses(const struct lock_owner *o, uint64_t dbs)
 {
-    return (o->locks || locks_many(o)) && uses_any((struct group_use){o->dbs, o->searches}, dbs);
+    return (o->locks || locks_many(o)) &&
+           uses_any((struct group_use){o->dbs, (uint64_t)o->searches << o->prefix_db}, dbs);
 }
 
 static bool has_prefix(const struct lock_owner *o, uint8_t db, struct bytes prefix)
 {
-    return prefixes_cover(buf_bytes(&o->prefixes), LOCK_EXCLUSIVE, db, prefix);
+    return prefixes_cover(owner_prefixes(o), LOCK_EXCLUSIVE, db, prefix);
 }
 
-static void prefixes_grant(struct lock_table *l, struct lock_owner *o, struct bytes prefixes)
+static void prefixes_grant(struct lock_table *l, struct lock_owner *o, struct prefixes prefixes)
 {
     l->scanners += !locks_many(o);
     l->searchers += !o->searches;
     o->searches = true;
-    for (struct reader r = reader_of(prefixes); reader_remaining(&r);) {
+    o->prefix_db = prefixes.db;
+    for (struct reader r = reader_of(prefixes.list); reader_remaining(&r);) {
         struct bytes prefix = reader_blob(&r);
-        if (!has_prefix(o, 0, prefix)) buf_blob(&o->prefixes, prefix);
+        if (!has_prefix(o, prefixes.db, prefix)) buf_blob(&o->prefixes, prefix);
     }
 }
 
@@ -445,7 +459,7 @@ static bool involves_many(const struct lock_table *l, struct group_use use)
     return use.dbs.scanned || use.dbs.cleared || use.searches || l->scanners;
 }
 
-static bool prefixes_cover_owner(struct bytes prefixes, const struct lock_owner *o)
+static bool prefixes_cover_owner(struct prefixes prefixes, const struct lock_owner *o)
 {
     const struct lock *k = o->locks;
     while (k && !prefixes_cover(prefixes, k->mode, k->db, bytes_of(k->key, k->size))) k = k->next;
@@ -456,7 +470,7 @@ static bool prefixes_cover_owner(struct bytes prefixes, const struct lock_owner 
  */
 static bool prefix_conflict(const struct lock_owner *o, struct group_use use, struct bytes items)
 {
-    if (o->searches && prefixes_cover_items(buf_bytes(&o->prefixes), items)) return true;
+    if (o->searches && prefixes_cover_items(owner_prefixes(o), items)) return true;
     if (!use.searches || (o->bypassed && !o->committing)) return false;
     struct reader r = reader_of(items);
     for (struct lock_item i; locks_next_item(&r, &i);)
@@ -666,7 +680,7 @@ void locks_copy(struct lock_table *to, const struct lock_table *from)
         copy->token = o->token;
         copy->dbs = o->dbs;
         to->scanners += locks_many(copy);
-        if (o->searches) prefixes_grant(to, copy, buf_bytes(&o->prefixes));
+        if (o->searches) prefixes_grant(to, copy, owner_prefixes(o));
         for (const struct lock *k = o->locks; k; k = k->next) {
             struct item i = item_of_lock(k);
             key_grant(to, copy, &i);
@@ -743,7 +757,7 @@ enum lock_loss locks_loss(const struct lock_table *l, uint64_t token)
 static bool has_bypassed(const struct lock_owner *searcher, const struct lock_owner *writer)
 {
     return writer->bypassed && searcher->searches && searcher != writer &&
-           prefixes_cover_owner(buf_bytes(&searcher->prefixes), writer);
+           prefixes_cover_owner(owner_prefixes(searcher), writer);
 }
 
 bool locks_is_passing(const struct lock_table *l, const struct lock_owner *reader,
@@ -785,7 +799,7 @@ void locks_abort_bypassing(struct lock_table *l, const struct lock_owner *o)
 static bool many_cover(const struct lock_owner *o, struct lock_item i)
 {
     if (i.mode == LOCK_EXCLUSIVE && group_locked_dbs(o) >> i.db & 1) return true;
-    return o->searches && prefixes_cover(buf_bytes(&o->prefixes), i.mode, i.db, i.key);
+    return o->searches && prefixes_cover(owner_prefixes(o), i.mode, i.db, i.key);
 }
 
 static bool any_covers(const struct lock_table *l, struct lock_item i)
@@ -858,7 +872,6 @@ void locks_end_search(struct lock_table *l, struct lock_owner *o, int64_t ms, in
     if (live_until_ms < o->live_until_ms) o->live_until_ms = live_until_ms;
     if (o->live_until_ms < l->overruled_ms) return locks_abort(l, o, LOCK_LOSS_SEARCH);
     advance_since(o, ms);
-    if (o->only_reads) return;
     l->overruled_ms = l->left_out_ms;
     for (struct lock_owner *other = l->first, *next; other; other = next) {
         next = other->next;

@@ -52,7 +52,7 @@ static inline bool txn_equal(struct txn_id a, struct txn_id b)
  * group's hash slots, as 2 bytes. LOCK_CLEAR is an exclusive lock on such keys, for a flush; its
  * key is such a slot and the bit set of the flushed databases, as 8 bytes. LOCK_PREFIX is a shared
  * lock on the catalog of search indexes, and on all keys that begin with certain prefixes; its key
- * is such a slot and the prefixes, as blobs. Search indexes cover only database 0. */
+ * is such a slot and the prefixes, as blobs. A transaction takes them in one database only. */
 enum lock_mode { LOCK_SHARED, LOCK_EXCLUSIVE, LOCK_RECORD, LOCK_GROUP, LOCK_CLEAR, LOCK_PREFIX };
 enum lock_state { LOCK_OPEN, LOCK_PREPARED, LOCK_DECIDED };
 
@@ -62,7 +62,7 @@ enum lock_state { LOCK_OPEN, LOCK_PREPARED, LOCK_DECIDED };
 /* One element of an encoded list of locks. */
 struct lock_item {
     enum lock_mode mode;
-    uint8_t db; /* 0 for LOCK_RECORD, LOCK_CLEAR and LOCK_PREFIX */
+    uint8_t db; /* 0 for LOCK_RECORD and LOCK_CLEAR */
     struct bytes key;
 };
 typedef void lock_item_fn(void *ctx, struct lock_item item);
@@ -106,11 +106,11 @@ struct lock_owner {
     uint64_t read_position;
     uint8_t state;
     struct lock_dbs dbs;
-    bool searches; /* It holds a LOCK_PREFIX. */
+    bool searches; /* It holds a LOCK_PREFIX, in the database `prefix_db`. */
+    uint8_t prefix_db;
     /* Set by the caller for a transaction that may be idle or waiting. Prefix locks are then
      * granted despite its locks, until one side begins to commit (locks_abort_bypassing). */
     bool bypassed;
-    bool only_reads;     /* Set by the caller: the transaction expects to write nothing. */
     bool is_slow;        /* see locks_mark_slow */
     bool has_passed;     /* It has taken locks with lock_request.passes. */
     struct buf prefixes; /* The prefixes of all those locks, as blobs. */
@@ -162,7 +162,7 @@ struct lock_table {
     /* A reply has left out stored data that expired just before this time, on the group's clock.
      * The caller raises it. */
     int64_t left_out_ms;
-    /* Its value at the latest search of a transaction that may write. Only such a search leaves out
+    /* Its value at the latest search that keeps its locks. Only such a search leaves out
      * data that another transaction's lock keeps visible. */
     int64_t overruled_ms;
     struct lock_losses *losses; /* Recent calls of locks_abort; NULL before the first. */
@@ -292,7 +292,7 @@ bool locks_items_cover(struct bytes wide, struct bytes other);
 void locks_abort_bypassing(struct lock_table *l, const struct lock_owner *o);
 /* Call when a search whose transaction keeps its locks has read the group at the time `ms`. The
  * data that it has found live expires at `live_until_ms` or later. Aborts `o` if it has seen data
- * alive which may have been left out as expired since then. Unless it only reads, the same applies
+ * alive which may have been left out as expired since then. The same applies
  * to the other readers of its index. If one of them is committing, `o` is aborted instead. */
 void locks_end_search(struct lock_table *l, struct lock_owner *o, int64_t ms,
                       int64_t live_until_ms);

@@ -47,6 +47,7 @@ unit_files = [
   'test_limits.c',
   'test_lock_order.c',
   'test_lookahead.c',
+  'test_keys_moment.c',
   'test_membership.c',
   'test_message_loss.c',
   'test_message_order.c',

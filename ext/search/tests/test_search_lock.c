@@ -274,26 +274,38 @@ TEST(overlapping_searches_starve_neither_writers_nor_expiry)
     cluster_deinit(&c);
 }
 
-/* A waiting search has locked the other groups, so their writers wait as long as it does. */
-TEST(overlapping_searches_wait_for_expiry_no_longer_than_for_a_writer)
+/* The longest of many overlapping searches, while a document expires or a writer deletes it. */
+static uint64_t longest_search_ms(bool expires)
 {
     enum { CLIENTS = 12 };
     struct cluster c;
     struct client *k[CLIENTS];
-    uint64_t sent_ms[CLIENTS] = {0};
+    uint64_t sent_ms[CLIENTS] = {0}, longest = 0;
     cluster_init_zones(&c, "east,central,west", GROUPS, 3, 2);
-    client_check(create_index(&c), "PEXPIRE d:{a} 50", ":1\r\n");
+    struct client *writer = create_index(&c);
+    if (expires) client_check(writer, "PEXPIRE d:{a} 50", ":1\r\n");
     for (int i = 0; i < CLIENTS; i++) k[i] = client_open(&c, (uint32_t)i % 3);
-    for (uint64_t ms = 0; ms < 130; ms++, cluster_run(&c, 1))
+    for (uint64_t ms = 0; ms < 130; ms++, cluster_run(&c, 1)) {
+        if (ms == 50 && !expires) client_sendf(writer, "MULTI\r\nDEL d:{a}\r\nSET {d}log 1\r\nEXEC");
         for (uint64_t i = 0; i < CLIENTS && i <= ms; i++) {
-            if (sent_ms[i]) assert_in_range(now_ms(&c) - sent_ms[i], 0, 18);
+            if (sent_ms[i] && now_ms(&c) - sent_ms[i] > longest) longest = now_ms(&c) - sent_ms[i];
             if (sent_ms[i] && !memmem(k[i]->got.data, k[i]->got.size, "*1\r\n*1", 6)) continue;
             buf_clear(&k[i]->got);
             client_sendf(k[i], "MULTI\r\n" COUNT "\r\nEXEC");
             sent_ms[i] = now_ms(&c);
         }
-    assert_int_equal(c.member[cluster_leader(&c, 3)].node->stats.expired, 1);
+    }
+    assert_int_equal(c.member[cluster_leader(&c, 3)].node->stats.expired, expires);
     cluster_deinit(&c);
+    return longest;
+}
+
+/* A waiting search has locked the other groups, so their writers wait as long as it does. One that
+ * has seen the key alive runs again, which takes a round trip more. */
+TEST(overlapping_searches_wait_for_expiry_a_round_trip_longer_than_for_a_writer)
+{
+    enum { ROUND_TRIP_MS = 5 };
+    assert_in_range(longest_search_ms(true), 1, longest_search_ms(false) + ROUND_TRIP_MS);
 }
 
 /* ---- long queues of deferred documents ---- */
@@ -467,6 +479,19 @@ TEST(a_search_inside_multi_does_not_see_a_key_that_only_another_lock_keeps_visib
     check_within(second, "GET seen", "$-1\r\n", 200);
     client_expect(first, OK QUEUED QUEUED "*2\r\n*1\r\n:1\r\n" OK);
     buf_deinit(&reply);
+    cluster_deinit(&c);
+}
+
+TEST(keys_and_a_search_in_one_multi_agree_on_a_key_that_an_open_transaction_has_seen_alive)
+{
+    struct cluster c;
+    cluster_init(&c, 3, GROUPS, 3);
+    struct client *k = create_index(&c), *other = client_open(&c, 1);
+    client_check(k, "PEXPIRE d:{a} 200", ":1\r\n");
+    client_check(other, "BEGIN\r\nHGET d:{a} t", OK "$1\r\nx\r\n");
+    cluster_run(&c, 300);
+    client_check(k, "MULTI\r\nKEYS d:{a}\r\n" COUNT "\r\nEXEC",
+                 OK QUEUED QUEUED "*2\r\n*0\r\n*1\r\n:1\r\n");
     cluster_deinit(&c);
 }
 

@@ -14,6 +14,7 @@
 #include "base/crash.h"
 #include "base/mem.h"
 #include "node/core/settings.h"
+#include "redis/command/scan_moment.h"
 #include "redis/command/scan_txn.h"
 #include "redis/command/blocking.h"
 #include "ring/parameters.h"
@@ -353,6 +354,15 @@ static void execute_local(struct client *c, const struct command *cmd, const str
     if (c->replies.count == queued) c->replies.compute_ns = n->slice.at - began;
 }
 
+/* In redirect mode, a node covers only its own slots. */
+static bool scans_one_moment(const struct client *c, const struct command *cmd)
+{
+    const struct node *n = c->node;
+    return scan_moment_accepts(cmd) && n->slot_group[0] != n->slot_group[SLOT_COUNT - 1] &&
+           !c->readonly && !n->config.redirect &&
+           node_cluster_version(n) >= SCAN_MOMENT_CLUSTER_VERSION;
+}
+
 /* Runs or queues an admitted command. Either writes its reply to `out`, or adds a pending entry to
  * the client's reply queue. */
 static void execute(struct client *c, const struct command *cmd, const struct cmd_args *a,
@@ -380,7 +390,7 @@ static void execute(struct client *c, const struct command *cmd, const struct cm
         dispatch_publish(c, cmd, a);
     } else if (cmd->fanout == CMD_FANOUT_SCATTER) {
         dispatch_scatter(c, cmd, a);
-    } else if (scan_txn_is_required(cmd)) {
+    } else if (scan_txn_is_required(cmd) || scans_one_moment(c, cmd)) {
         txn_begin(c, cmd, a, false);
     } else if (cmd->fanout != CMD_FANOUT_NONE) {
         request_fanout(c, cmd, a);

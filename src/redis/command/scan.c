@@ -1,4 +1,5 @@
 #include "redis/command/scan.h"
+#include "redis/command/scan_moment.h"
 #include "shard/lock_table.h"
 #include "redis/acl/user.h"
 #include "redis/types/value_type.h"
@@ -386,9 +387,17 @@ static void list_reply(struct view *v, struct listing *l, uint16_t slot, uint16_
     }
 }
 
+uint64_t scan_list_keys(struct view *v, struct bytes pattern, struct reply *items)
+{
+    struct listing l = {v, {.pattern = pattern, .has_pattern = true}, *items, .limit = SIZE_MAX};
+    (void)scan_slots(v, scan_slot_cursor(v->slot_lo), v->slot_hi, list_one, &l);
+    return l.count;
+}
+
 /* KEYS pattern: replies with the matching keys of this group. */
 void scan_cmd_keys(struct view *v, const struct cmd_args *a, struct reply *out)
 {
+    if (v->ends_transaction) return scan_moment_run(v, &a->v[1], out);
     struct listing l = {.options = {.pattern = a->v[1], .has_pattern = true}, .limit = SIZE_MAX};
     list_reply(v, &l, v->slot_lo, v->slot_hi, out);
 }
@@ -418,14 +427,20 @@ bool scan_reads_all(const struct view *v)
            (u->selector->all_keys_access & ACL_ACCESS_READ && u->selector->databases >> v->db & 1);
 }
 
-void scan_cmd_dbsize(struct view *v, const struct cmd_args *a, struct reply *out)
+uint64_t scan_count_keys(struct view *v)
 {
     int64_t count = 0;
+    if (scan_reads_all(v)) return (uint64_t)view_keys(v);
+    (void)scan_slots(v, scan_slot_cursor(v->slot_lo), v->slot_hi, count_one, &count);
+    return (uint64_t)count;
+}
+
+void scan_cmd_dbsize(struct view *v, const struct cmd_args *a, struct reply *out)
+{
     (void)a;
-    if (scan_reads_all(v))
-        reply_i64(out, view_keys(v));
-    else if (scan_slots(v, scan_slot_cursor(v->slot_lo), v->slot_hi, count_one, &count))
-        reply_i64(out, count);
+    if (v->ends_transaction) return scan_moment_run(v, NULL, out);
+    uint64_t count = scan_count_keys(v);
+    if (!v->missed) reply_i64(out, (int64_t)count);
 }
 
 /* CLUSTER COUNTKEYSINSLOT slot. As in DBSIZE, expired keys count until they are deleted. */

@@ -100,6 +100,10 @@ uint64_t scan_databases(struct view *v, uint16_t slot, uint16_t slot_end);
 bool scan_reads_all(const struct view *v);
 
 void scan_cmd_scan(struct view *v, const struct cmd_args *a, struct reply *out);
+/* Return the number of the group's keys that the user may read, unless the view has a miss. The
+ * first also appends those that are live and match `pattern` to `items`, and counts only them. */
+uint64_t scan_list_keys(struct view *v, struct bytes pattern, struct reply *items);
+uint64_t scan_count_keys(struct view *v);
 void scan_cmd_dbsize(struct view *v, const struct cmd_args *a, struct reply *out);
 void scan_cmd_keys(struct view *v, const struct cmd_args *a, struct reply *out);
 void scan_cmd_randomkey(struct view *v, const struct cmd_args *a, struct reply *out);

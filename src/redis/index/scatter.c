@@ -28,6 +28,7 @@ static bool page_decode(struct bytes key, struct page_request *out)
         key.data[3] >= COUNT_OF(traits) || key.data[4] >= SCATTER_KINDS)
         return false;
     out->traits = PAGE_QUERIES | traits[key.data[3]];
+    if (key.data[4] >= SCATTER_KEY_COUNT) out->db = key.data[key.size - 1] % KEYS_DATABASES;
     if (!scatter_page_is_locked(key)) return true;
     out->time_ms = scatter_page_time_ms(key);
     return key.size >= SCATTER_PAGE_HEAD + 8;
@@ -51,7 +52,7 @@ static void page_put_lock(struct buf *items, struct bytes page)
     } else {
         buf_append(&key, page.data, 2);
         buf_append_bytes(&key, reader_blob(&r));
-        locks_put_item(items, LOCK_PREFIX, 0, buf_bytes(&key));
+        locks_put_item(items, LOCK_PREFIX, page_of(page).db, buf_bytes(&key));
     }
 }
 
@@ -87,8 +88,8 @@ static void put_catalog(struct view *v, struct buf *out)
     (void)remote_rows_encode(v, buf_bytes(&key), (struct bytes){0}, false, SIZE_MAX, out);
 }
 
-/* The transaction's own locks must not keep a key alive for it (scatter_is_expired). If it may
- * write, no other lock may do so either: that lock may end first, and readers pass open writers. */
+/* The transaction's own locks must not keep a key alive for it (scatter_is_expired). If it keeps
+ * them, no other lock may do so either, because that lock may end before the transaction does. */
 static void answer_at(struct view *v, struct lock_owner *o, struct bytes page, struct buf *answer)
 {
     struct reader r = reader_of(keys_suffix(page, SCATTER_PAGE_HEAD));
@@ -99,7 +100,7 @@ static void answer_at(struct view *v, struct lock_owner *o, struct bytes page, s
         v->now_ms = (int64_t)reader_u64(&r);
     struct lock_table *locks = v->leader.locks;
     if (scatter_page_mode(page) == SCATTER_KEEPS_LOCK) {
-        if (!o->only_reads) v->leader.locks = NULL;
+        v->leader.locks = NULL;
         v->lifetime.tracked = true; /* for locks_end_search */
     }
     o->since_ms = INT64_MAX;
@@ -199,7 +200,7 @@ bool scatter_read(struct view *v, const struct scatter *s, struct scatter_parts 
     scatter_parts_deinit(out);
     if (can_answer_here(v)) return answer_here(v, s, out);
     if (!view_require_coordinator(v)) return false;
-    if (s->kind < SCATTER_SEARCH) {
+    if (s->kind < SCATTER_SEARCH || s->kind == SCATTER_KEY_COUNT) {
         page_begin(&page, SCATTER_LOCKS, s->kind);
         buf_blob(&page, s->prefixes);
     } else {

@@ -13,20 +13,25 @@
 
 #include "redis/command/command.h"
 
-/* Computes one group's answer to a request, on a view of that group's database 0. It may run on a
+/* Computes one group's answer to a request, on a view of that group's database. It may run on a
  * pool thread, must not write, and returns at once after a cache miss or a refusal. */
 typedef void scatter_answer_fn(struct view *v, struct bytes request, struct buf *answer);
 
-/* The numbers are sent between nodes. The kinds before SCATTER_SEARCH lock the prefixes, and their
- * answers must not depend on the time. The others rely on the lock of an earlier call, and all
- * groups compute them at the transaction's time. Unless other commands follow in the transaction,
- * writers continue meanwhile, and the command must not write or take further locks. */
+/* The numbers are sent between nodes. The kinds before SCATTER_SEARCH and SCATTER_KEY_COUNT lock
+ * the prefixes, and their answers must not depend on the time. The others rely on the lock of an
+ * earlier call, and all groups compute them at the transaction's time. Unless other commands follow
+ * in the transaction, writers continue meanwhile, and the command must not write or take further
+ * locks. */
 enum scatter_kind {
     SCATTER_SLOTS,
     SCATTER_INFO,
     SCATTER_COUNTS,
     SCATTER_SEARCH,
     SCATTER_WORDS,
+    /* The kinds above use database 0. These use the one in the last byte of their request, and need
+     * cluster version 28 (redis/command/scan_moment.h). */
+    SCATTER_KEY_COUNT,
+    SCATTER_KEYS,
     SCATTER_KINDS
 };
 
@@ -71,8 +76,8 @@ bool scatter_lock_catalog(struct view *v, struct scatter_parts *out);
 
 /* Returns true if an answer must leave out data of `key` that expires at `expire_ms`, which is -1
  * for never. As in KEYS, the data stays visible while another transaction that may have seen it
- * holds its locks, because that transaction may be ordered later (guarantee G9). A search in a
- * transaction that may write leaves the data out, and its group aborts that transaction instead. */
+ * holds its locks, because that transaction may be ordered later (guarantee G9). A search that
+ * keeps its own locks leaves the data out, and its group aborts that transaction instead. */
 bool scatter_is_expired(struct view *v, struct bytes key, int64_t expire_ms);
 
 /* Makes the command release its locks and run again soon, because the index is not ready. Once its

@@ -363,8 +363,8 @@ static bool has_lock_for(const struct lock_owner *o, const struct lock_args *loc
     return !(lock->page.traits & PAGE_NEEDS_LOCK) || (lock->token && o->searches);
 }
 
-/* A search that writes ignores the lock of a plain one, and may have left out data that would be
- * live at the plain search's time. The transaction then runs again, at a later time. */
+/* A search in a transaction ignores the lock of a plain one, and may have left out data that would
+ * be live at the plain search's time. The transaction then runs again, at a later time. */
 static bool is_outdated_search(const struct view *v, const struct lock_args *lock)
 {
     return lock->page.traits & PAGE_UNLOCKS && lock->page.time_ms < v->leader.locks->overruled_ms;
@@ -383,7 +383,6 @@ void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out)
     if (follow_is_loading(v)) (void)lock_args_each_item(&lock, refuse_key_lock, v);
     if (v->refused) return;
     if (!o->since_ms) o->since_ms = v->now_ms;
-    o->only_reads = lock.only_reads;
     v->locking = true;
     SCOPED_BUF taken = put_lock_head(v, o, &lock, &payload);
     if (v->missed) return;
@@ -850,20 +849,21 @@ bool txn_end_search(struct lock_table *l, const struct lock_args *lock, int64_t 
     struct lock_owner *o = open_owner(l, lock->id, lock->token);
     uint32_t owners = l->owners;
     if (!o) return false;
-    o->only_reads = lock->only_reads; /* a pool thread has only a copy of the owner */
     locks_end_search(l, o, lock->page.time_ms, live_until_ms);
     return l->owners < owners;
 }
 
-/* A scan has reported the data that expired before `time_ms` as gone. An interactive transaction
- * that has read such data could extend its life, because its own time stands still. */
+/* A scan has reported the data that expired before `time_ms` as gone. A transaction that has seen
+ * such data alive could extend its life, and its locks would keep it visible to other scans. */
 static void abort_revivers(struct lock_table *l, const struct lock_owner *scanner, int64_t time_ms)
 {
     for (struct lock_owner *o = l->first, *next; o; o = next) {
         next = o->next;
-        bool interactive = o != scanner && o->state == LOCK_OPEN && !o->committing && o->active_at;
-        if (interactive && o->live_until_ms < time_ms && locks_owner_uses(o, scanner->dbs.scanned))
+        if (o == scanner || !locks_owner_uses(o, scanner->dbs.scanned)) continue;
+        if (o->state == LOCK_OPEN && !o->committing && o->live_until_ms < time_ms)
             locks_abort(l, o, LOCK_LOSS_SCAN);
+        else if (o->since_ms < time_ms && (o->since_ms || o->state != LOCK_OPEN))
+            o->since_ms = time_ms;
     }
 }
 

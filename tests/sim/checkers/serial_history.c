@@ -349,9 +349,8 @@ static void on_search_page(struct serial_history *h, const struct node_evaluatio
         return;
     struct serial_txn *t = txn_get(h, id);
     bool unlocks = lock_traits(e->command, e->args) & PAGE_UNLOCKS;
-    /* No lock keeps expired data visible for a search in a transaction that may write. */
-    if (unlocks || lock_args_decode(e->args).only_reads)
-        t->locked_since_ms = locked_since(e, t->locked_since_ms);
+    /* No lock keeps expired data visible for a search that keeps its own locks. */
+    if (unlocks) t->locked_since_ms = locked_since(e, t->locked_since_ms);
     if (unlocks && !t->unlocked) t->unlocked = ++h->clock;
     h->s->result->cover.search_offloaded += e->site == EVALUATION_OF_PINNED_STATE;
 }

@@ -132,7 +132,7 @@ static void handle_reply(struct transaction *t, uint32_t i, struct parsed_reply 
     } else if (p->last_effect == TXN_FX_LOCK && is_search_too_large(t, p, result.bytes.size)) {
         keep_error(t, FAILURE_LIMIT,
                    BYTES("ERR the groups' results of this search are too large to be merged; "
-                         "request fewer results or fields"));
+                         "request fewer results or fields, or use SCAN instead of KEYS"));
         t->retryable = false;
         transaction_event(t, TXN_EV_NO, i);
     } else if (p->last_effect == TXN_FX_LOCK && !transaction_fits_maxbytes(t, result.bytes.size)) {

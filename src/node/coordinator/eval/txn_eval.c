@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "node/core/rtt.h"
 #include "node/router/last_reply.h"
+#include "redis/command/scan_moment.h"
 #include "redis/command/notify.h"
 #include "redis/command/follow.h"
 #include "redis/command/idempotency.h"
@@ -158,7 +159,8 @@ void transaction_prepare_next_run(struct transaction *t, enum site where, struct
     v->watches_unchanged = true;
     t->eval.watch_failed = transaction_watch_has_failed(t, t->r);
     v->interactive = t->kind == TXN_KIND_INTERACTIVE;
-    v->ends_transaction = t->r->command->fanout == CMD_FANOUT_SCATTER;
+    v->ends_transaction =
+        t->r->command->fanout == CMD_FANOUT_SCATTER || scan_moment_accepts(t->r->command);
     v->touch_ctx = t;
     t->eval.needs_locks = false;
     t->eval.keys_used = 0;
