@@ -43,12 +43,13 @@ static void put_command(const struct command *c, const struct command_stat *u, v
     command_full_name(c, name);
     if (console_polls_with(name)) return;
     l->count++;
-    reply_map(l->out, 6);
+    reply_map(l->out, 7);
     reply_bulk_str(l->out, "command"), reply_bulk_str(l->out, name);
     reply_bulk_str(l->out, "blocks"), reply_bool(l->out, c->blocks_on);
     put_number(l->out, "calls", u->latency.count + u->rejected);
     put_number(l->out, "errors", u->failed + u->rejected);
     put_number(l->out, "total-us", u->latency.sum_us);
+    put_number(l->out, "max-us", u->latency.max_us);
     struct list_reply buckets = list_begin(l->out, "latency-us");
     for (int b = 0; b < LATENCY_BUCKETS; b++) {
         if (!u->latency.bucket[b]) continue;

@@ -238,7 +238,8 @@ static void note_previous_exit(struct history *h, struct history_stamp previous,
     if (reason) {
         snprintf(text, sizeof text, "this node restarted itself:%s", reason);
         history_event_put(events, at_ms, "stop", text);
-        return add_gap(h, HISTORY_STOPPED, at_ms, started_ms);
+        if (!strstr(reason, EVENT_LOG_FOUNDING)) add_gap(h, HISTORY_STOPPED, at_ms, started_ms);
+        return;
     }
     if (previous.written_ms)
         add_gap(h, previous.stopping ? HISTORY_STOPPED : HISTORY_CRASHED, previous.written_ms,

@@ -97,6 +97,7 @@ struct history_sample {
 struct history_reading {
     uint64_t value[HISTORY_COLUMNS], errors[ERROR_CODES];
     uint64_t latency[LATENCY_BUCKETS], sync[LATENCY_BUCKETS];
+    uint64_t latency_max_us, sync_max_us;
 };
 
 struct history_state history_state_now(struct node *n);

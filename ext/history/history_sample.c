@@ -97,19 +97,23 @@ void history_read(struct node *n, struct history_reading *out)
     read_errors(&n->command_stats, out->errors);
     memcpy(out->latency, load.bucket, sizeof out->latency);
     memcpy(out->sync, wal.write_latency.bucket, sizeof out->sync);
+    out->latency_max_us = load.max_us;
+    out->sync_max_us = wal.write_latency.max_us;
 }
 
 /* Returns a percentile of the durations that were added to a histogram, or 0 if there are none. It
- * interpolates within a bucket, which spans from half of its upper bound to that bound. */
-static uint64_t percentile_us(const uint64_t *before, const uint64_t *after, double fraction)
+ * interpolates within a bucket, which spans from half of its upper bound to that bound, or to the
+ * longest duration. */
+static uint64_t percentile_us(const uint64_t *before, const uint64_t *after, uint64_t max_us,
+                              double fraction)
 {
     double rank = 0;
     for (int b = 0; b < LATENCY_BUCKETS; b++) rank += (double)(after[b] - before[b]);
     rank *= fraction;
     for (int b = 0; b < LATENCY_BUCKETS; b++) {
         double count = (double)(after[b] - before[b]);
-        if (count > 0 && rank <= count)
-            return (uint64_t)((double)(1ull << b) / 2 * (1 + rank / count) + 0.5);
+        double low = (double)(1ull << b) / 2, high = (double)u64_min(1ull << b, max_us);
+        if (count > 0 && rank <= count) return (uint64_t)(low + (high - low) * rank / count + 0.5);
         rank -= count;
     }
     return 0;
@@ -129,9 +133,12 @@ struct history_sample history_sample_between(const struct history_reading *befor
         s.value[i] = history_columns[i].combine == HISTORY_SUM ? after->value[i] - before->value[i]
                                                                : after->value[i];
     for (int i = 0; i < ERROR_CODES; i++) s.errors[i] = after->errors[i] - before->errors[i];
-    s.value[HISTORY_LATENCY_P50_US] = percentile_us(before->latency, after->latency, 0.5);
-    s.value[HISTORY_LATENCY_P99_US] = percentile_us(before->latency, after->latency, 0.99);
-    s.value[HISTORY_SYNC_P99_US] = percentile_us(before->sync, after->sync, 0.99);
+    s.value[HISTORY_LATENCY_P50_US] =
+        percentile_us(before->latency, after->latency, after->latency_max_us, 0.5);
+    s.value[HISTORY_LATENCY_P99_US] =
+        percentile_us(before->latency, after->latency, after->latency_max_us, 0.99);
+    s.value[HISTORY_SYNC_P99_US] =
+        percentile_us(before->sync, after->sync, after->sync_max_us, 0.99);
     /* A slow sync starts a new sample, so its histogram entry is in the previous one. */
     if (state->slow_sync_us > s.value[HISTORY_SYNC_P99_US])
         s.value[HISTORY_SYNC_P99_US] = state->slow_sync_us;

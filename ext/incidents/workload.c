@@ -360,7 +360,7 @@ static const struct rule {
     void (*raise)(struct finding *f);
 } rules[RULES] = {
     [RULE_RECONNECTS] = {INCIDENT_RECONNECTS, 100 * WORKLOAD_WINDOW_S, 2, raise_reconnects},
-    [RULE_KEYS] = {INCIDENT_HOT_KEY, 1000 * WORKLOAD_WINDOW_S, 2, raise_hot_key},
+    [RULE_KEYS] = {INCIDENT_HOT_KEY, 300 * WORKLOAD_WINDOW_S, 2, raise_hot_key},
     [RULE_SCRIPTS] = {INCIDENT_SLOW_SCRIPT, 10 * SLOW_SCRIPT_US, 1, raise_slow_script},
     [RULE_SCANS] = {INCIDENT_KEYS_LOOP, 4 * KEYS_COST_US_MIN, 2, raise_keys_loop},
     [RULE_READERS] = {INCIDENT_SLOW_READER, UNREAD_BYTES_MIN, 2, raise_slow_reader},

@@ -16,7 +16,7 @@ export class Refused extends Error {
 export class ReplyError extends Error {}
 
 let session = JSON.parse(sessionStorage.getItem(STORAGE_KEY));
-let credentials = {};
+let credentials = session?.isAnonymous ? {} : null; // A reload forgets a password.
 let renewal = null;
 
 export const currentUser = () => session?.user;
@@ -33,7 +33,7 @@ async function post(path, body, timeoutMs = TIMEOUT_MS) {
 
 // Without arguments, this succeeds only if the node needs no password.
 export async function login(given = {}) {
-  session = await post("/api/login", given);
+  session = { ...await post("/api/login", given), isAnonymous: !given.user };
   credentials = given;
   sessionStorage.setItem(STORAGE_KEY, JSON.stringify(session));
 }
@@ -41,8 +41,7 @@ export async function login(given = {}) {
 // Forgets the session even if the node is unreachable.
 export async function logout() {
   if (session) await post("/api/logout", {}, 2000).catch(() => {});
-  session = null;
-  credentials = {};
+  session = credentials = null;
   sessionStorage.removeItem(STORAGE_KEY);
 }
 
@@ -53,26 +52,33 @@ export async function send(commands, timeoutMs, db) {
   try {
     return await attempt();
   } catch (error) {
-    if (error.status !== 401) throw error;
+    if (error.status !== 401 || !credentials) throw error;
     await (renewal ??= login(credentials).finally(() => (renewal = null)));
     return attempt();
   }
 }
 
-// Converts a reply to plain values. A map becomes an object, and binary text gets \x escapes.
+// Binary text keeps each byte above 127 as a lone surrogate, which no valid text has.
+const BYTE_BASE = 0xdc00;
+
+function encodeArgument(value) {
+  const text = String(value);
+  return text.isWellFormed() ? text : { base64: btoa(text.replace(/\p{Cs}/gu, (c) => String.fromCharCode(c.charCodeAt(0) - BYTE_BASE))) };
+}
+
+// Converts a reply to plain values. A map becomes an object.
 export function decode(reply) {
   if (reply === null || typeof reply !== "object") return reply;
   if (Array.isArray(reply)) return reply.map(decode);
   if ("map" in reply) return Object.fromEntries(reply.map.map((pair) => pair.map(decode)));
   if ("error" in reply) return new ReplyError(decode(reply.error));
-  if ("base64" in reply)
-    return atob(reply.base64).replace(/[^ -~]/g, (c) => `\\x${c.charCodeAt(0).toString(16).padStart(2, "0")}`);
+  if ("base64" in reply) return atob(reply.base64).replace(/[\x80-\xff]/g, (c) => String.fromCharCode(BYTE_BASE + c.charCodeAt(0)));
   return decode(reply.status ?? reply.integer ?? reply.double);
 }
 
 // Runs one command and returns its decoded reply. Throws an error reply.
 export async function call(command, timeoutMs, db) {
-  const reply = decode((await send([command.map(String)], timeoutMs, db))[0]);
+  const reply = decode((await send([command.map(encodeArgument)], timeoutMs, db))[0]);
   if (reply instanceof ReplyError) throw reply;
   return reply;
 }

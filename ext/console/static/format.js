@@ -38,13 +38,16 @@ export function duration(ms) {
   return `${Math.floor(s / 86400)} d ${Math.floor(s / 3600) % 24} h`;
 }
 
-// Truncates untrusted text, and escapes the characters that are invisible or that reorder their
-// neighbours, so that one key cannot pose as another.
+function escape(character) {
+  const code = character.codePointAt(0), isByte = code < 0x80 || (code >= 0xdc80 && code <= 0xdcff); // see api.js
+  if (character === "\\") return "\\\\";
+  return isByte ? `\\x${(code & 0xff).toString(16).padStart(2, "0")}` : `\\u{${code.toString(16)}}`;
+}
+
+// Truncates untrusted text, and escapes binary bytes and the characters that are invisible or that
+// reorder their neighbours, so that one key cannot pose as another.
 export function visible(value, lengthMax = 200) {
   const text = String(value);
-  const escaped = text.slice(0, lengthMax).replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, (character) => {
-    const code = character.codePointAt(0).toString(16);
-    return code.length <= 2 ? `\\x${code.padStart(2, "0")}` : `\\u{${code}}`;
-  });
+  const escaped = text.slice(0, lengthMax).replace(/[\\\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}]/gu, escape);
   return text.length > lengthMax ? `${escaped}…` : escaped;
 }

@@ -22,13 +22,14 @@ function difference(before, after) {
   };
 }
 
-// Each bucket spans from half of its upper bound to that bound; this interpolates within it.
-export function percentile(buckets, fraction) {
+// Each bucket spans from half of its upper bound to that bound; this interpolates within it. No
+// command has taken longer than `maxUs`.
+export function percentile(buckets, fraction, maxUs) {
   const merged = new Map();
   for (const [bound, calls] of buckets) merged.set(bound, (merged.get(bound) ?? 0) + calls);
   let rank = fraction * sum(buckets, ([, calls]) => calls);
   for (const [bound, calls] of [...merged].sort(([a], [b]) => a - b)) {
-    if (calls && rank <= calls) return (bound / 2) * (1 + rank / calls);
+    if (calls && rank <= calls) return bound / 2 + ((Math.min(bound, maxUs) - bound / 2) * rank) / calls;
     rank -= calls;
   }
   return null;
@@ -43,7 +44,8 @@ export const load = new Source(async (previous) => {
   const nodes = [...ids].map((id) => ({ id, ...(counters[id] && difference(recent?.[id], counters[id])) }));
   const measured = nodes.filter((node) => node.buckets), buckets = measured.flatMap((node) => node.buckets);
   const rate = measured.length ? sum(measured, (node) => node.rate) : null;
-  const [p50, p99] = [0.5, 0.99].map((fraction) => percentile(buckets, fraction));
+  const maxUs = Math.max(...Object.values(counters).map((node) => node["max-us"] ?? Infinity));
+  const [p50, p99] = [0.5, 0.99].map((fraction) => percentile(buckets, fraction, maxUs));
   const lines = nodes.length > 1 && nodes.length <= NODE_LINES_MAX ? nodes : [];
   throughputChart.add([{ label: "Total", colour: "--text", fill: true, value: rate },
     ...lines.map(({ id, rate: value }) => ({ label: `Node ${id}`, colour: `--${colourOf(id)}`, value }))]);

@@ -20,7 +20,7 @@ import node from "./pages/node.js";
 import nodes from "./pages/nodes.js";
 import overview from "./pages/overview.js";
 import storage from "./pages/storage.js";
-import { status } from "./poll.js";
+import { polling, status } from "./poll.js";
 import { consoleOf, pageName } from "./route.js";
 import { symbol } from "./widgets.js";
 
@@ -29,14 +29,12 @@ const POLL_MS = 1000;
 // The node builds the status on its event loop, so a large one is polled less often.
 const POLL_MS_PER_GROUP = 2;
 
-let paused = false;
-
 const currentPage = () => PAGES.get(pageName()) ?? overview;
 
 // Returns [tone, headline, sentence]. Old data never yields a statement about the cluster's health.
 function banner() {
   const age = status.value ? ` The data below is from ${clock(status.updatedMs)}.` : "";
-  if (paused) return ["plain", "Paused", `The console is not updating.${age}`];
+  if (polling.paused) return ["plain", "Paused", `The console is not updating.${age}`];
   if (status.denied) return ["plain", "Health unknown", "This user has no right to run SYNOD STATUS."];
   if (status.rejected) return ["warn", "Health unknown", `${visible(status.error)}${age}`];
   if (status.error) return ["bad", "Disconnected", `${visible(status.error)}${age} Reconnecting…`];
@@ -47,7 +45,7 @@ function banner() {
 
 // Links to the other nodes' consoles while this one's node does not answer.
 function otherConsoles() {
-  if (paused || !status.error || status.rejected || !status.value) return null;
+  if (polling.paused || !status.error || status.rejected || !status.value) return null;
   const { nodes: all, cluster } = status.value;
   const links = all.filter((other) => other.id !== cluster.self && consoleOf(other)).sort((a, b) => b.up - a.up)
     .map((other) => [" ", h("a", { href: consoleOf(other) }, `Node ${other.id}`)]);
@@ -69,7 +67,7 @@ function render() {
   patch(byId("nav"), navigation(page));
   patch(byId("title"), page.title);
   patch(byId("user"), `User ${visible(currentUser())}`);
-  patch(byId("pause"), paused ? "Resume" : "Pause");
+  patch(byId("pause"), polling.paused ? "Resume" : "Pause");
   patch(byId("source"), cluster && `Cluster ${cluster.id} · version ${cluster.version} · seen from node ${cluster.self}`);
   patch(byId("health"), h(`div.banner.${tone}`, null, symbol(tone), h("p", null, h("strong", null, headline), " ", sentence, otherConsoles())));
   patch(byId("page"), page.render(render));
@@ -84,7 +82,7 @@ async function leave(reason) {
 }
 
 function poll() {
-  if (paused || document.hidden) return;
+  if (polling.paused || document.hidden) return;
   const statusDue = Date.now() - status.updatedMs >= (status.value?.groups.length ?? 0) * POLL_MS_PER_GROUP;
   pollEach([...(statusDue ? [status] : []), load, ...(currentPage().sources?.() ?? [])]);
 }
@@ -93,7 +91,7 @@ function pollEach(sources) {
   for (const source of sources)
     source.poll().then((polled) => {
       if (source.unauthenticated) leave("Your session has ended. Log in again.");
-      else if (polled && !paused) render();
+      else if (polled && !polling.paused) render();
       if (polled && source === status && !status.error) pollEach([...findingSources(), ...recordedSources()]);
     });
 }
@@ -111,7 +109,7 @@ function enter() {
   byId("skip").onclick = () => byId("title").focus();
   byId("logout").onclick = () => leave("You have logged out.");
   byId("pause").onclick = () => {
-    paused = !paused;
+    polling.paused = !polling.paused;
     render();
     poll();
   };
@@ -121,6 +119,12 @@ function enter() {
   setInterval(poll, POLL_MS);
   render();
   poll();
+}
+
+function loginError(text) {
+  if (text.startsWith("NOAUTH")) return "This cluster needs a password.";
+  if (text.startsWith("WRONGPASS invalid username")) return "The user or the password is wrong, or the user is disabled.";
+  return text.replace(/^WRONGPASS (.)/, (_, first) => first.toUpperCase());
 }
 
 function askForPassword(message) {
@@ -134,7 +138,7 @@ function askForPassword(message) {
     try {
       await login(user || password ? { user: user || "default", password } : {});
     } catch (error) {
-      byId("login-error").textContent = error instanceof Refused ? error.message : "The node did not answer.";
+      byId("login-error").textContent = error instanceof Refused ? loginError(error.message) : "The node did not answer.";
       return;
     }
     form.reset();

@@ -3,7 +3,10 @@
 import { Refused, ReplyError, call } from "./api.js";
 
 const TIMEOUT_MS = 4000;
+const DENIED_PAUSE_MS = 60_000; // Each denial counts as an error of the cluster.
 export const WINDOW_MS = 10_000;
+
+export const polling = { paused: false };
 
 // `value` is the last result, or undefined. `error` describes the last poll's failure, if any.
 export class Source {
@@ -15,14 +18,15 @@ export class Source {
   updatedMs = 0;
   #load;
   #loading = false;
+  #failedMs = 0;
 
   constructor(load) {
     this.#load = load;
   }
 
-  // Returns true if it polled, and false if an earlier poll is still running.
+  // Returns true if it polled, and false if an earlier poll is still running or was denied.
   async poll() {
-    if (this.#loading) return false;
+    if (this.#loading || (this.denied && Date.now() - this.#failedMs < DENIED_PAUSE_MS)) return false;
     this.#loading = true;
     try {
       this.value = await this.#load(this.value);
@@ -38,7 +42,9 @@ export class Source {
     const unanswered = error.name === "TimeoutError" || /fetch|load failed/i.test(error.message);
     const answered = error instanceof ReplyError || error instanceof Refused;
     if (!answered && !unanswered) console.error(error);
-    this.error = answered ? error.message : "The node did not answer.";
+    const isSlow = error.name === "TimeoutError" && this !== status && !status.error;
+    this.error = answered ? error.message : isSlow ? "The request is waiting for other nodes." : "The node did not answer.";
+    this.#failedMs = Date.now();
     this.rejected = answered;
     this.denied = error instanceof ReplyError && error.message.startsWith("NOPERM");
     this.unauthenticated = error.status === 401;

@@ -5,7 +5,10 @@ import { visible } from "./format.js";
 const ELEMENTS_MAX = 500;
 const STRING_LENGTH_MAX = 4000;
 const ESCAPES = { n: "\n", r: "\r", t: "\t", a: "\x07", b: "\b" };
-const WORD = /^(?:"((?:\\.|[^"\\])*)"|'((?:\\'|[^'])*)'|([^\s"']\S*))(?:\s+|$)/;
+const WORD = /^(?:"((?:\\.|[^"\\])*)"|'((?:\\'|[^'])*)'|([^\s"']\S*))(\s+|$)/;
+// The commands that end what MULTI, BEGIN and WATCH begin.
+const ENDS = { MULTI: ["EXEC", "DISCARD"], BEGIN: ["COMMIT", "ROLLBACK"], WATCH: ["EXEC", "DISCARD", "UNWATCH"] };
+const PREFIXES = /^(EXPLAIN|TRACE|FIELDS)$/;
 
 // An argument in double quotes may contain any byte as \xNN, so it is sent as Base64.
 function unescape(text) {
@@ -15,17 +18,40 @@ function unescape(text) {
   return { base64: btoa(binary) };
 }
 
-// Splits a line into commands, which a semicolon between spaces separates. Throws if it is malformed.
+// Splits the input into commands, at line ends and at semicolons between spaces. Throws if it is
+// malformed or ambiguous.
 export function parseCommands(line) {
   const commands = [[]];
   for (let rest = line.trim(); rest; ) {
-    const [whole, double, single, bare] = rest.match(WORD) ?? [];
+    const [whole, double, single, bare, space] = rest.match(WORD) ?? [];
     if (!whole) throw new Error("A quoted argument must end with its quote, followed by a space.");
-    if (bare === ";") commands.push([]);
-    else commands.at(-1).push(bare ?? single?.replaceAll("\\'", "'") ?? unescape(double));
+    if (bare?.length > 1 && bare.includes(";"))
+      throw new Error(`Nothing was run, because ${bare} has a semicolon. Put spaces around it to separate commands, or quote the argument.`);
+    if (bare !== ";") commands.at(-1).push(bare ?? single?.replaceAll("\\'", "'") ?? unescape(double));
+    if (bare === ";" || /[\r\n]/.test(space)) commands.push([]);
     rest = rest.slice(whole.length);
   }
   return commands.filter((command) => command.length);
+}
+
+// Returns the command from its name on, without TRACE or IDEMPOTENT, and with that name in capitals.
+export function unwrap(command) {
+  const [name, ...rest] = command.map((word) => (word.base64 === undefined ? word : atob(word.base64)));
+  if (PREFIXES.test(name?.toUpperCase())) return unwrap(rest);
+  if (name?.toUpperCase() === "IDEMPOTENT") return unwrap(rest.slice(/^(PX|PXAT|EX)$/i.test(rest[1]) ? 3 : 1));
+  return [name?.toUpperCase(), ...rest];
+}
+
+// Throws if the commands leave a transaction open, because the next input gets another connection.
+export function checkClosed(commands) {
+  const open = new Set();
+  for (const [name, word] of commands.map(unwrap)) {
+    if (Object.hasOwn(ENDS, name)) open.add(name);
+    if (name === "ROLLBACK" && word) continue; // to a savepoint
+    for (const begun of open) if (ENDS[begun].includes(name)) open.delete(begun);
+  }
+  for (const name of open)
+    throw new Error(`Nothing was run, because ${name} would end with this input. Enter the whole transaction at once, up to ${ENDS[name][0]}.`);
 }
 
 function numbered(items, lines) {
@@ -49,7 +75,7 @@ export function replyLines(reply) {
   if (reply.map)
     return numbered(reply.map, ([key, value]) =>
       replyLines(value).map((line, at) => (at ? `   ${line}` : `${replyLines(key)} => ${line}`)));
-  if (/\n$/.test(reply)) return reply.trimEnd().split(/\r?\n/, ELEMENTS_MAX + 1).map((line, at) =>
-    (at < ELEMENTS_MAX ? text(line) : "(more lines)"));
-  return [`"${text(reply)}"`];
+  if (/\n[^]*\n$/.test(reply)) return ["(text)", ...reply.trimEnd().split(/\r?\n/, ELEMENTS_MAX + 1).map((line, at) =>
+    `  ${at < ELEMENTS_MAX ? text(line) : "(more lines)"}`)];
+  return [`"${text(reply).replaceAll('"', '\\"')}"`];
 }

@@ -2,9 +2,9 @@
 // The server lists only the keys that the user may read.
 //
 // A small database is scanned whole. Of a large one, the survey samples the fullest slots and the
-// rest separately, and scales each sample to the exact totals of SYNOD GATHER SLOTS. It then searches
-// the fullest slots, because a very large key makes its slot one of them. A survey visits fewer than
-// a million keys, whatever the size of the database.
+// rest separately, and scales each sample to the totals of SYNOD GATHER SLOTS. A sample misses a few
+// large keys, so the survey also searches for those: in all slots if it can, and otherwise in the
+// fullest. It visits fewer than a million keys, whatever the size of the database.
 import { ReplyError, call } from "./api.js";
 import { SLOTS, sum } from "./cluster.js";
 import { ask } from "./poll.js";
@@ -16,6 +16,8 @@ const RUNS = 16;
 const SAMPLE_KEYS = 1000; // of each run, and of each of the fullest slots
 const SEARCH_KEYS_MAX = 600_000;
 const SEARCH_SLOT_KEYS_MAX = 200_000;
+const LARGE_KEYS_MAX = 5000; // A key is large if it has more than one part in this many.
+const SAMPLE_ERROR_MAX = 1.25;
 const PAGE_KEYS_MAX = 5000;
 const NAME_LENGTH_MAX = 300;
 const CURSORS_PER_SLOT = 2 ** 39;
@@ -67,10 +69,11 @@ async function scan(db, { from, to, keysMax, bytesMin = 0, skip = new Set() }) {
   return { keys, visited, complete: true };
 }
 
-// Lets the keys of `sample` stand for `total`.
+// Lets the keys of `sample` stand for `total`. Bytes that they cannot explain are left out, because
+// those belong to keys of another kind.
 function scaled(sample, total) {
   const [keys, bytes] = [total.keys / sample.length, total.bytes / size(sample)].map((factor) => Math.max(1, factor));
-  return sample.map((key) => ({ name: key.name, keys, bytes: key.bytes * bytes }));
+  return sample.map((key) => ({ name: key.name, keys, bytes: key.bytes * (bytes > keys * SAMPLE_ERROR_MAX ? keys : bytes) }));
 }
 
 const exact = (keys) => keys.map(({ name, bytes }) => ({ name, keys: 1, bytes }));
@@ -82,16 +85,13 @@ async function sampleRest(db, skip) {
   return keys;
 }
 
-// Adds `large` to each slot: its keys of at least `bytesMin`, as far as the search got.
-async function search(db, slots, bytesMin) {
-  let keysLeft = SEARCH_KEYS_MAX;
-  for (const slot of slots.filter(({ complete }) => !complete)) {
-    const keysMax = Math.min(keysLeft, SEARCH_SLOT_KEYS_MAX, slot.keys + SAMPLE_KEYS);
-    const { keys, visited, complete } = await scan(db, { from: slot.slot, to: slot.slot + 1, keysMax, bytesMin });
-    const names = new Set(keys.map(({ name }) => name));
-    Object.assign(slot, { large: keys, sample: slot.sample.filter(({ name }) => !names.has(name)), complete });
-    keysLeft -= visited;
-  }
+// Moves the part's keys of at least `bytesMin` from its sample to `large`, as far as the search gets.
+// Returns the number of keys that it has visited.
+async function search(db, part, range) {
+  const { keys, visited, complete } = await scan(db, range);
+  const names = new Set(keys.map(({ name }) => name));
+  Object.assign(part, { large: keys, sample: part.sample.filter(({ name }) => !names.has(name)), complete });
+  return visited;
 }
 
 async function estimate(db, total) {
@@ -100,17 +100,25 @@ async function estimate(db, total) {
     const { keys, complete } = await scan(db, { from: slot.slot, to: slot.slot + 1, keysMax: SAMPLE_KEYS });
     slots.push({ ...slot, sample: keys, large: [], complete });
   }
-  const rest = await sampleRest(db, new Set(slots.map(({ slot }) => slot)));
-  const seen = () => [...rest, ...slots.flatMap(({ sample, large }) => [...sample, ...large])];
+  const skip = new Set(slots.map(({ slot }) => slot));
+  const rest = { keys: total.keys - sum(slots, ({ keys }) => keys), bytes: total.bytes - size(slots), sample: await sampleRest(db, skip), large: [] };
+  const seen = () => [rest, ...slots].flatMap(({ sample, large }) => [...sample, ...large]);
   const scanned = seen().length;
-  await search(db, slots, (largestOf(seen()).at(-1)?.bytes ?? 0) + 1);
+  const bytesMin = Math.min((largestOf(seen()).at(-1)?.bytes ?? 0) + 1, Math.ceil(total.bytes / LARGE_KEYS_MAX));
+  let keysLeft = SEARCH_KEYS_MAX;
+  for (const slot of slots.filter(({ complete }) => !complete)) {
+    const keysMax = Math.min(keysLeft, SEARCH_SLOT_KEYS_MAX, slot.keys + SAMPLE_KEYS);
+    keysLeft -= await search(db, slot, { from: slot.slot, to: slot.slot + 1, keysMax, bytesMin });
+  }
+  if (rest.keys <= keysLeft) await search(db, rest, { from: 0, to: SLOTS, keysMax: keysLeft + FULLEST_MAX * PAGE_KEYS_MAX, bytesMin, skip });
   const unseen = slots.filter(({ complete, sample, large }) => !complete || sample.length + large.length === 0);
+  const shares = [rest, ...slots].flatMap(({ keys, bytes, sample, large }) =>
+    [...exact(large), ...scaled(sample, { keys: keys - large.length, bytes: bytes - size(large) })]);
+  const unseenBytes = total.bytes - size(shares);
   return {
-    kind: "estimate", total, scanned, largest: largestOf(seen()),
-    unseenBytesMax: Math.max(total.fullest[FULLEST_MAX]?.bytes ?? 0, ...unseen.map(({ bytes, large }) => bytes - size(large))),
-    shares: [...scaled(rest, { keys: total.keys - sum(slots, ({ keys }) => keys), bytes: total.bytes - size(slots) }),
-      ...slots.flatMap(({ keys, bytes, sample, large }) =>
-        [...exact(large), ...scaled(sample, { keys: keys - large.length, bytes: bytes - size(large) })])],
+    kind: "estimate", total, scanned, largest: largestOf(seen()), shares,
+    unseenBytes: unseenBytes > total.bytes / 100 ? unseenBytes : 0,
+    unseenBytesMax: Math.max(rest.complete ? 0 : total.fullest[FULLEST_MAX]?.bytes ?? 0, ...unseen.map(({ bytes, large }) => bytes - size(large))),
   };
 }
 
@@ -119,6 +127,7 @@ async function estimate(db, total) {
 //   scanned         the number of keys on which `shares` is based
 //   largest         [{name, type, bytes}]; an estimate may lack keys of up to `unseenBytesMax`
 //   shares          [{name, keys, bytes}]: sampled keys, and what each stands for
+//   unseenBytes     the size of the keys for which no share stands
 export async function survey(db, total) {
   if (total?.keys >= WHOLE_KEYS_MAX) return estimate(db, total);
   const { keys, complete } = await scan(db, { from: 0, to: SLOTS, keysMax: WHOLE_KEYS_MAX });

@@ -12,7 +12,7 @@ const DEPTHS = ["a:", "a:b:", "a:b:c:"];
 
 const view = { db: 0, depth: 1, running: false, error: null, result: null };
 
-const databases = new Source(fetchDatabases);
+export const databases = new Source(fetchDatabases);
 
 // Each node visits all its slots for this report, so it is polled less often.
 export const surveySources = () => (Date.now() - databases.updatedMs < REFRESH_MS ? [] : [databases]);
@@ -45,10 +45,10 @@ function databaseField(all) {
 
 function coverage({ kind, scanned, total, db, ms }) {
   const when = `in database ${db}, at ${clock(ms)}.`;
-  if (kind === "estimate") return [badge("plain", "Estimate"), ` From ${count(scanned)} of ${count(total.keys)} keys ${when}`];
+  if (kind === "estimate") return [badge("plain", "Estimate"), ` From ${count(Math.min(scanned, total.keys))} of ${count(total.keys)} keys ${when}`];
   if (kind === "start")
     return [badge("warn", "Partial"), ` The scan stopped after ${plural(scanned, "key")} ${when} An estimate for all keys needs the right to run HOTKEYS GET.`];
-  return [badge("good", "Scanned"), total ? ` ${count(scanned)} of ${plural(total.keys, "key")} ${when}` : ` The ${plural(scanned, "key")} that you may read ${when}`];
+  return [badge("good", "Scanned"), total ? ` The ${plural(scanned, "key")} ${when}` : ` The ${plural(scanned, "key")} that you may read ${when}`];
 }
 
 function progress() {
@@ -59,7 +59,9 @@ function progress() {
 
 function prefixCard(result, refresh) {
   if (!result.prefixes.has(view.depth)) result.prefixes.set(view.depth, byPrefix(result.shares, view.depth));
-  const all = result.prefixes.get(view.depth), rest = all.slice(PREFIXES_MAX), total = sum(all, (row) => row.bytes);
+  const all = result.prefixes.get(view.depth), rest = all.slice(PREFIXES_MAX);
+  const unseen = result.unseenBytes > 0 ? [{ isUnseen: true, bytes: result.unseenBytes }] : [];
+  const total = sum([...all, ...unseen], (row) => row.bytes);
   const other = rest.length ? [{ keys: sum(rest, (row) => row.keys), bytes: sum(rest, (row) => row.bytes) }] : [];
   const about = result.kind === "estimate" ? "≈ " : "";
   const onchange = (event) => {
@@ -68,10 +70,10 @@ function prefixCard(result, refresh) {
   };
   const depth = h("label.inline", null, "Group by", h("select", { onchange },
     DEPTHS.map((text, i) => h("option", { value: i + 1, "data-key": text, selected: i + 1 === view.depth }, text))));
-  return card("Space by prefix", depth, table("Prefixes", [...all.slice(0, PREFIXES_MAX), ...other], (row) => row.prefix ?? "other", {
-    Prefix: ({ prefix }) => (prefix ? code(prefix, 60) : muted(prefix === "" ? "No prefix" : "All others")),
+  return card("Space by prefix", depth, table("Prefixes", [...all.slice(0, PREFIXES_MAX), ...other, ...unseen], (row) => row.prefix ?? (row.isUnseen ? "unseen" : "other"), {
+    Prefix: ({ prefix, isUnseen }) => (prefix ? code(prefix, 60) : muted(isUnseen ? "Large keys that the sample missed" : prefix === "" ? "No prefix" : "All others")),
     Share: (row) => h("span.share", null, meter(row.bytes / total, "Share of the size"), `${Math.round((100 * row.bytes) / total) || "< 1"}%`),
-    ">Keys": (row) => about + compact(row.keys),
+    ">Keys": (row) => (row.isUnseen ? "–" : about + compact(row.keys)),
     ">Size": (row) => about + bytes(row.bytes),
   }));
 }

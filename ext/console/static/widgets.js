@@ -1,7 +1,7 @@
 // The building blocks that the pages share.
 import { byId, h } from "./dom.js";
 import { capitalize, moment, visible } from "./format.js";
-import { status } from "./poll.js";
+import { polling, status } from "./poll.js";
 import { address } from "./route.js";
 
 const COLOURS = 8;
@@ -18,6 +18,7 @@ export const symbol = (tone) => h("span.symbol", { "aria-hidden": "true" }, SYMB
 export const badge = (tone, text) => h(`span.badge.${tone}`, null, symbol(tone), text);
 export const code = (text, lengthMax) => h("code", null, visible(text, lengthMax));
 export const empty = (text) => h("p.empty", null, text);
+export const loading = () => empty(polling.paused ? "Choose Resume to load this." : "Loading…");
 export const muted = (...text) => h("span.muted", null, text);
 export const stat = (name, ...value) => h("div", null, h("dt", null, name), h("dd", null, value));
 export const nodeName = (id) => h(`span.node.${colourOf(id)}`, null, `Node ${id}`);
@@ -70,7 +71,7 @@ export function show(source, render) {
       h("span", null, visible(source.error, 400)));
   const problem = source.error && h("p.problem", { "data-key": "problem" },
     badge("warn", source.value === undefined ? "Unavailable" : "Stale"), " ", visible(source.error, 400));
-  if (source.value === undefined) return problem || empty("Loading…");
+  if (source.value === undefined) return problem || loading();
   return [problem, render(source.value)];
 }
 

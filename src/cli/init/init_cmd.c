@@ -27,6 +27,7 @@
 #define NAME_CHARACTERS  "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-"
 
 static const char deploy_install[] = {
+/* Debian's ccache notices changes of embedded files only if a source mentions __TIME__. */
 #embed "install" suffix(, 0)
 };
 static const char deploy_synod_service[] = {

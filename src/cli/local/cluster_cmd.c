@@ -1,4 +1,6 @@
 /* synod cluster: starts, stops and disrupts a test cluster on this machine. */
+#include "base/mem.h"
+#include "object_store/target.h"
 #include "cli/request.h"
 #include "base/array.h"
 #include "cli/local/cluster.h"
@@ -41,6 +43,8 @@ static const struct {
     {"log-format", "text|json", "The format of the nodes' logs. Default: text."},
     {"zone", "NAME", "The failure zone of all nodes. Default: a zone named \"default\"."},
     {"databases", "N", "The number of databases for SELECT. Default: 16."},
+    {"backup-target", "TARGET",
+     "The directory or bucket for a continuous backup, as for `synod server`. Default: none."},
     {"ordered-pipelines", "yes|no",
      "Whether pipelined commands keep their order over all groups. Default: yes."},
 };
@@ -75,8 +79,13 @@ static void extra_put(struct cluster *c, struct bytes stored, const struct clust
         if (!is_replaced(q, line)) buf_append_bytes(&c->extra, line);
         at += line.size;
     }
-    for (size_t i = 0; i < PASSED; i++)
-        if (q->passed[i]) buf_printf(&c->extra, "%s %s\n", passed_options[i].name, q->passed[i]);
+    for (size_t i = 0; i < PASSED; i++) {
+        if (!q->passed[i]) continue;
+        bool is_target = strcmp(passed_options[i].name, "backup-target") == 0;
+        char *target = is_target ? target_absolute(q->passed[i]) : NULL;
+        buf_printf(&c->extra, "%s %s\n", passed_options[i].name, target ? target : q->passed[i]);
+        mem_free(target);
+    }
 }
 
 /* Rejects options that contradict the existing cluster, instead of silently starting a different

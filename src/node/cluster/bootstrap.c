@@ -1,5 +1,6 @@
 /* Establishes the node's identity at startup. The node bootstraps a new cluster, prepares to join
  * an existing one, or resumes as the member that its data directory records. */
+#include "node/core/event_log.h"
 #include "node/cluster/cluster.h"
 #include "node/cluster/address.h"
 #include "node/cluster/restored.h"
@@ -127,7 +128,7 @@ void bootstrap_from_seeds(struct node *n, const struct wire_seed *plan)
                    "the same --groups, --replicas and --colocate",
                    id->address[1]);
     else if (identity_save_or_stop(n))
-        node_restart(n, "no seed knew of a cluster, so this node restarts as node %u of a new one",
+        node_restart(n, EVENT_LOG_FOUNDING ", so this node restarts as node %u of a new one",
                      id->node);
 }
 

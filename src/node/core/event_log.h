@@ -17,6 +17,8 @@
 #define EVENT_LOG_EXIT_FILE "last-exit"
 #define EVENT_LOG_FATAL     "fatal"
 #define EVENT_LOG_RESTART   "restart"
+/* Begins the reason for a restart that interrupts no service. */
+#define EVENT_LOG_FOUNDING "no seed knew of a cluster"
 
 struct logged_event {
     int64_t at_ms, group, node;

@@ -149,8 +149,9 @@ static void add_load(const struct command *c, const struct command_stat *u, void
     if (c->flags & CMD_LOCAL && c->kind != CMD_IS_EXEC && c->kind != CMD_IS_COMMIT) return;
     sum->commands += u->latency.count + u->rejected;
     sum->errors += u->failed + u->rejected;
-    for (int b = 0; b < LATENCY_BUCKETS && !c->blocks_on; b++)
-        sum->bucket[b] += u->latency.bucket[b];
+    if (c->blocks_on) return;
+    sum->max_us = u64_max(sum->max_us, u->latency.max_us);
+    for (int b = 0; b < LATENCY_BUCKETS; b++) sum->bucket[b] += u->latency.bucket[b];
 }
 
 struct command_load command_stats_load(struct node *n)
@@ -163,7 +164,7 @@ struct command_load command_stats_load(struct node *n)
 void command_stats_reply_load(struct node *n, struct reply *out)
 {
     struct command_load sum = command_stats_load(n);
-    reply_map(out, 4);
+    reply_map(out, 5);
     reply_bulk_str(out, "uptime-ms");
     reply_i64(out, (int64_t)((n->now - n->lifecycle.started_at) / MS));
     reply_bulk_str(out, "commands");
@@ -177,6 +178,8 @@ void command_stats_reply_load(struct node *n, struct reply *out)
         reply_i64(out, 1ll << b);
         reply_i64(out, (int64_t)sum.bucket[b]);
     }
+    reply_bulk_str(out, "max-us");
+    reply_i64(out, (int64_t)sum.max_us);
 }
 
 struct histograms {

@@ -74,7 +74,7 @@ void command_log_reply_groups(struct node *n, struct reply *out);
 /* The totals of the data commands of this node's clients, since startup. The
  * buckets are those of struct latency_histogram, and omit commands that can block. */
 struct command_load {
-    uint64_t commands, errors, bucket[LATENCY_BUCKETS];
+    uint64_t commands, errors, max_us, bucket[LATENCY_BUCKETS];
 };
 struct command_load command_stats_load(struct node *n);
 /* Writes this node's report for SYNOD GATHER LOAD (docs/reference/http.md). */

@@ -249,15 +249,17 @@ static json_t *group_json(struct group *g)
     }
     for (int i = 0; i < g->row.target_count; i++)
         json_array_append_new(target, json_integer(g->row.target[i]));
-    json_t *j = json_pack(
-        "{s:i, s:[[i,i]], s:i, s:s, s:I, s:I, s:I, s:o}", "id", (int)g->id, "slots", g->slot_lo,
-        g->slot_hi - 1, "leader", (int)availability_leader(g), "ballot", ballot, "chosen",
-        (json_int_t)chosen, "keys",
-        (json_int_t)(g->shard ? (uint64_t)g->shard->keys
-                              : load_report_of_group(g->node, g->id).keys),
-        "ops_per_s",
-        (json_int_t)(g->leading ? g->load.rate : load_report_of_group(g->node, g->id).load),
-        "replicas", replicas);
+    json_t *j =
+        json_pack("{s:i, s:[[i,i]], s:i, s:s, s:I, s:I, s:I, s:o}", "id", (int)g->id, "slots",
+                  g->slot_lo, g->slot_hi - 1, "leader", (int)availability_leader(g), "ballot",
+                  ballot, "chosen", (json_int_t)chosen, "keys",
+                  (json_int_t)(g->shard ? (uint64_t)g->shard->keys
+                                        : load_report_of_group(g->node, g->id).keys),
+                  "ops_per_s",
+                  (json_int_t)(g->leading               ? g->load.rate
+                               : availability_leader(g) ? load_report_of_group(g->node, g->id).load
+                                                        : 0),
+                  "replicas", replicas);
     if (json_array_size(target))
         json_object_set_new(j, "target", target);
     else

@@ -163,12 +163,15 @@ void trace_reply(struct request *r, struct bytes wire)
     }
     buf_printf(&text, "hash: slot %u, group %u (slots %u-%u)\n", r->slot, r->group, g->slot_lo,
                g->slot_hi - 1);
-    buf_printf(&text,
-               "route: asked node %u, leader node %u%s"
-               "\tstep=route\tnode=%u\tleader=%u\tgroup=%u\tslot=%u\n",
-               n->identity.node, group_leader_node(g),
-               group_leader_node(g) == n->identity.node ? "" : ", forwarded", n->identity.node,
-               group_leader_node(g), r->group, r->slot);
+    if (in.bad && !group_leader_is_reachable(g))
+        buf_printf(&text, "route: asked node %u, which has reached no leader\n", n->identity.node);
+    else
+        buf_printf(&text,
+                   "route: asked node %u, leader node %u%s"
+                   "\tstep=route\tnode=%u\tleader=%u\tgroup=%u\tslot=%u\n",
+                   n->identity.node, group_leader_node(g),
+                   group_leader_node(g) == n->identity.node ? "" : ", forwarded", n->identity.node,
+                   group_leader_node(g), r->group, r->slot);
     buf_append_bytes(&text, report);
     double us = (double)(io_now(n->io) - r->trace.began) / 1000.0;
     buf_printf(&text, "total at node %u: %.1f us\tstep=total\treplied_us=%.1f\n", n->identity.node,

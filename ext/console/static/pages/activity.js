@@ -25,7 +25,7 @@ function hotKeyTable(rows) {
     Leader: ({ node }) => nodeName(node),
     Database: ({ row: [, database] }) => database,
     "Relative load": ({ row: [, , commands] }) => meter(commands / busiest, "Load relative to the busiest key"),
-    ">Commands": ({ row: [, , commands] }) => `≈ ${compact(commands)}`,
+    ">Commands in 10 to 20 s": ({ row: [, , commands] }) => `≈ ${compact(commands)}`,
   });
 }
 
@@ -82,9 +82,9 @@ export default {
   title: "Activity",
   icon: "M3 12h4l3-8 4 16 3-8h4",
   sources: () => [openIncidents, commands, users, hotKeys, transactions, slowLog],
-  render: () => [
+  render: (refresh) => [
     openIncidentCard(),
-    commandCard(),
+    commandCard(refresh),
     userCard(),
     section("Hot keys", hotKeys, ([, , commands]) => commands, "No key stands out.", hotKeyTable),
     section("Open transactions", transactions, transactionRank, "No transaction is open.", transactionTable),

@@ -42,7 +42,7 @@ function groupTable(groups) {
     Leader: (group) => (group.leader ? nodeName(group.leader) : muted("None")),
     "Replicas on nodes": (group) => h("ul.replicas", null, [...group.replicas].sort((a, b) => a.node - b.node).map(replica)),
     ">Keys": (group) => compact(group.keys),
-    ">Commands/s": (group) => compact(group.ops_per_s),
+    ">Commands/s": (group) => (group.leader ? compact(group.ops_per_s) : muted("–")),
     ">Log position": (group) => (group.ballot ? count(group.chosen) : muted("–")),
     ">Action": (group) => h("button", {
       "aria-label": `Transfer the leadership of group ${group.id}`,

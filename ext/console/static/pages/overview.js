@@ -1,10 +1,11 @@
 import { changeOf, sum } from "../cluster.js";
 import { h } from "../dom.js";
 import { findingCard, problems } from "../findings.js";
-import { compact, count, duration, micros } from "../format.js";
+import { bytes, compact, count, duration, micros } from "../format.js";
 import { latencyChart, load, throughputChart } from "../load.js";
 import { events, sites, status } from "../poll.js";
 import { ring } from "../ring.js";
+import { databases, surveySources } from "../survey_cards.js";
 import { card, muted, show, stat, table } from "../widgets.js";
 import { eventList } from "./events.js";
 import { nodeTable } from "./nodes.js";
@@ -35,6 +36,7 @@ function stats({ cluster, nodes, groups }) {
     stat("Groups with a leader", share(groups, (group) => group.leader)),
     stat("Moves and splits", count(groups.filter(changeOf).length)),
     stat("Keys", compact(sum(groups, (group) => group.keys))),
+    stat(h("a.quiet", { href: "#storage" }, "Data"), databases.value && !databases.error ? bytes(sum(databases.value, (one) => one.bytes)) : "â€“"),
     stat("Commands/s", measured("rate", compact)),
     stat("p99 latency", measured("p99", micros)),
     stat(h("a.quiet", { href: "#backups" }, "Last restore point"), restorePoint(cluster.backup)),
@@ -72,7 +74,7 @@ const eventCard = () => card("Recent events", [link("events", "All events"), " Â
 export default {
   title: "Overview",
   icon: "M4 4h7v9H4zM15 4h5v5h-5zM15 13h5v7h-5zM4 17h7v3H4z",
-  sources: () => [events, sites],
+  sources: () => [events, sites, ...surveySources()],
   render: () => [
     status.value && stats(status.value),
     problems().length > 0 && findingCard(),

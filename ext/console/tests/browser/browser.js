@@ -24,7 +24,7 @@ const redis = (...args) => run("redis-cli", "-p", port, ...args);
 const singlePort = port + 20, target = `${dir}/target`;
 const single = (...args) => run("redis-cli", "-p", singlePort, ...args);
 const singleCluster = (...args) => spawnSync(synod, ["cluster", ...args, "--dir", `${dir}/single`].map(String),
-  { env: { ...process.env, SYNOD_BACKUP_TARGET: target, SYNOD_BACKUP_LOG_LIMIT: "1mb" } });
+  { env: { ...process.env, SYNOD_BACKUP_LOG_LIMIT: "1mb" } });
 const problems = [];
 let browser, page;
 
@@ -177,6 +177,49 @@ const steps = {
     for (const step of ["Prepare", "Decide"]) await see(".timeline th strong", step);
     await shot("explain");
   },
+  async "the command page remembers SELECT, and runs nothing that is ambiguous or half a transaction"() {
+    const LATEST = ".runs > div:first-child";
+    const enter = async (line, expected) => {
+      await page.locator("#command").fill(line);
+      await page.keyboard.press("Enter");
+      await see(`${LATEST}:not(:has-text('Running'))`, expected);
+    };
+    await open("Command");
+    redis("MSET", "important", 1, "tmp", 1), redis("-n", 3, "SET", "scratch", 1);
+    await enter("SELECT 3", "OK");
+    await enter("FLUSHDB", /FLUSHDBDatabase 3.*OK/);
+    await enter("SELECT 99 ; FLUSHDB", "out of range");
+    await see("#database", "Database 3");
+    await enter("MULTI ; SELECT 0 ; EXEC", "QUEUED");
+    await see("#database", "Database 0");
+    assert.deepEqual([redis("-n", 3, "DBSIZE"), redis("EXISTS", "important")], ["0", "1"]);
+    for (const line of ["BEGIN", "multi ; SET tmp 2", "WATCH tmp", "DEL tmp; GET important", "DEL tmp;important"])
+      await enter(line, line), await see(LATEST, "Nothing was run");
+    await enter("BEGIN\nSET tmp 2\nROLLBACK", /OK\s+OK\s+OK/);
+    await enter("GET tmp\r\nDEL tmp\nGET important", /"1"\s+\(integer\) 1\s+"1"/);
+    await enter(String.raw`MSET "odd\xff" "(nil)\n" 'odd\xff' 2 ; KEYS odd* ; GET "odd\xff"`, String.raw`"(nil)\x0a"`);
+    for (const name of [String.raw`"odd\xff"`, String.raw`"odd\\xff"`]) await see(`${LATEST} pre`, name);
+  },
+  async "a job with a binary name has details"() {
+    await open("Command");
+    await command(String.raw`JOB SUBMIT "odd\xff" MAP COUNT`, "Run");
+    await open("Jobs");
+    await press(String.raw`Details of job odd\xff`);
+    await see("#job td", /\d/);
+  },
+  async "a new cluster has no incident, its data has a size, and a paused page says so"() {
+    await open("Overview");
+    await see(".stats div", /^Data[\d.]+ k?B/);
+    await open("History");
+    await see("[aria-label='Incidents']", /No outage|Outage|Slow|Lock|Hot/);
+    assert.equal(await page.locator(incident("Stopped")).count(), 0);
+    await page.reload();
+    await press("Pause");
+    await open("Jobs");
+    await see("#page .empty", "Choose Resume");
+    await press("Resume");
+    await open("Command");
+  },
   async "a hostile key name is text in a reply and in a job's result"() {
     redis("CONFIG", "SET", "slowlog-log-slower-than", 0);
     await command(`SET ${HOSTILE} 999 ; KEYS <*`, "Run");
@@ -211,6 +254,9 @@ const steps = {
       return INCR && INCR[1] === INCR[3] && GET[3] === "0" && Math.abs(GET[1] / SET[1] - 8) < 0.5 && /^[\d.]+ [µm]?s$/.test(SET[6]);
     });
     assert.doesNotMatch((await cells("Commands")).join(), /SYNOD GATHER/);
+    redis("EVAL", "for i = 1, 3e7 do end", 1, "slow");
+    await page.getByLabel("Sort by").selectOption("p99");
+    await eventually("the rare, slow command is first", async () => (await cells("Commands"))[0][0] === "EVAL");
     clearInterval(loop);
     failing.destroy();
   },
@@ -220,7 +266,7 @@ const steps = {
     await see("[aria-label='Storage table'] tr[data-key='3']", /\d [kMG]B.*None/);
     await page.getByLabel("Database").selectOption("1");
     await press("Measure");
-    await see("[aria-label='Space by key']", "4 of 4 keys in database 1");
+    await see("[aria-label='Space by key']", "The 4 keys in database 1");
     assert.deepEqual((await cells("Largest keys")).map(([name]) => name), [`${HOSTILE}:1`, "a:x:1", "a:y:1", "plain"]);
     assert.deepEqual((await cells("Prefixes")).map(([prefix, , keys]) => `${prefix} ${keys}`), [`${HOSTILE}: 1`, "a: 2", "No prefix 1"]);
     await page.getByLabel("Group by").selectOption("2");
@@ -317,7 +363,15 @@ const steps = {
     await open("Activity");
     await see("[aria-label='Hot keys']", "1 of 3 nodes");
     await open("Jobs");
-    await see("#page .problem", "Stale");
+    await see("#page .problem", /Stale (?!The node did not answer)/);
+    await open("Groups");
+    assert.deepEqual(new Set((await cells("Groups")).map((row) => row[6])), new Set(["–"]));
+    await open("Command");
+    await command("SET a 1", "Explain");
+    await see(".runs > div:first-child", "CLUSTERDOWN");
+    assert.doesNotMatch(await page.locator(".runs > div").first().textContent(), /leads|forwarded/);
+    await open("Overview");
+    assert.doesNotMatch(await page.locator(".stats").textContent(), /latency1[1-9][\d.]* s/);
     await open("Events");
     await see(".events li", "Node 2 is unreachable");
     assert.match(redis("GET", "a"), /CLUSTERDOWN/);
@@ -402,6 +456,8 @@ const steps = {
         await open(name);
         assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), width, name);
         await shot(`${look}-${name.toLowerCase()}`);
+        assert.deepEqual(await page.locator("td").evaluateAll((all) => all.filter((cell) =>
+          getComputedStyle(cell).position === "sticky" && !cell.querySelector("button")).map((cell) => cell.textContent)), [], "figures cover others");
         if (name !== "History") continue;
         const cause = await page.locator(`${incident("Outage")} .wrap`).first().boundingBox();
         assert(cause.x + cause.width <= width, "the cause of an outage is off the screen");
@@ -524,7 +580,7 @@ const steps = {
     await press("Log out");
     await see("#login-error", "logged out");
     await login("reader", "wrong");
-    await see("#login-error", /^(?!.*logged out).+/);
+    await see("#login-error", "The user or the password is wrong");
     await shot("login");
     await login("reader", "secret");
     await see("#health", "no right");
@@ -532,9 +588,23 @@ const steps = {
     await open("History");
     await see("[aria-label='Incidents'] .denied", "NOPERM");
   },
+  async "a restricted user causes few errors, and does not become the default user after a restart"() {
+    const denials = () => Number(redis("INFO", "errorstats").match(/NOPERM:count=(\d+)/)[1]);
+    await open("Activity");
+    await see("[aria-label='Slow log'] .denied");
+    const before = denials();
+    await page.waitForTimeout(5000);
+    assert(denials() <= before + 8, "the page keeps polling");
+    await page.reload();
+    await see("#user", "reader");
+    cluster("kill", 1);
+    cluster("start", 1);
+    await open("Events");
+    await see("#login-error", "Your session has ended");
+  },
   async "a single group gets no ring"() {
     mkdirSync(target);
-    assert.equal(singleCluster("up", "--port", singlePort, "--nodes", 1, "--groups", 1).status, 0);
+    assert.equal(singleCluster("up", "--port", singlePort, "--nodes", 1, "--groups", 1, "--backup-target", target).status, 0);
     await page.goto("about:blank");
     await page.goto(`http://127.0.0.1:${singlePort + 1000}`);
     await see("[aria-label='Recent events'] li");
@@ -557,6 +627,15 @@ const steps = {
     for (const [prefix, thousands] of [["session:", 60], ["page:", 10], ["job:", 20]])
       assert(Math.abs(keys[prefix] / thousands - 1) < 0.05, JSON.stringify(keys));
     await shot("estimate");
+  },
+  async "a few large keys that no sample finds have their own share"() {
+    for (const [name, count, size] of [["img:", 25, 1e6], ["pdf:", 12, 9e5]])
+      for (let i = 0; i < count; i++) execFileSync("redis-cli", ["-p", String(singlePort), "-x", "SET", `${name}${i}`], { input: randomBytes(size) });
+    await press("Measure");
+    await see("[aria-label='Space by key']", /of 90,038 keys/);
+    const sizes = Object.fromEntries((await cells("Prefixes")).map(([prefix, , , size]) => [prefix, size]));
+    assert.deepEqual([sizes["img:"], sizes["pdf:"]], ["≈ 25 MB", "≈ 10.8 MB"]);
+    for (const pattern of ["img:*", "pdf:*"]) single("DELMATCH", pattern);
   },
   async "the backup's timeline shows a dead target, and then the gap that synod backup list has"() {
     await open("Backups");
