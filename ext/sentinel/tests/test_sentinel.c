@@ -262,7 +262,8 @@ TEST(an_isolated_master_names_no_master_and_later_accepts_its_successor)
     cluster_isolate(&c, 0, false);
     cluster_run(&c, 3000);
     assert_int_equal(agreed(&c, NOBODY), master);
-    assert_int_equal(switches(events, 0, master), 1);
+    expect_changes(&c, 0, 1);
+    assert_null(events->conn); /* it may have missed messages */
     cluster_deinit(&c);
 }
 

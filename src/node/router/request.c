@@ -163,7 +163,7 @@ void trace_reply(struct request *r, struct bytes wire)
     }
     buf_printf(&text, "hash: slot %u, group %u (slots %u-%u)\n", r->slot, r->group, g->slot_lo,
                g->slot_hi - 1);
-    if (in.bad && !group_leader_is_reachable(g))
+    if (!report.size && !group_leader_is_reachable(g))
         buf_printf(&text, "route: asked node %u, which has reached no leader\n", n->identity.node);
     else
         buf_printf(&text,

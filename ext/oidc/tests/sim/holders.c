@@ -111,11 +111,12 @@ static void on_result(void *ctx, struct sim_client *c, enum request_outcome how,
     h->ends_at = end_of_login(c);
 }
 
-/* A node may lack the user or the key, and a token may expire on its way. */
+/* A node may lack the user or the key, and a token or a command may be late. */
 static bool accepts_error(void *ctx, const struct sim_client *c, struct bytes text)
 {
     (void)ctx, (void)c;
-    return bytes_starts_with(text, "WRONGPASS") || bytes_starts_with(text, "NOPERM");
+    return bytes_starts_with(text, "WRONGPASS") || bytes_starts_with(text, "NOPERM") ||
+           bytes_starts_with(text, "ERR the token of this connection has expired");
 }
 
 static void configure(struct sim *s, struct node_config *c)
