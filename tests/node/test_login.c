@@ -3,7 +3,7 @@
 #include "test.h"
 
 #include "node/core/feature.h"
-#include "node/frontend/login.h"
+#include "node/frontend/wind_down.h"
 #include "node/loop.h"
 
 #include <inttypes.h>
@@ -211,7 +211,7 @@ TEST(an_item_that_is_pushed_around_the_end_is_delivered_or_stays)
         cluster_run(&r.c, push_ms);
         client_check(r.admin, "RPUSH q job", ":1\r\n");
         cluster_run(&r.c, 100);
-        cluster_run(&r.c, LOGIN_QUIET_NS / MS);
+        cluster_run(&r.c, WIND_DOWN_QUIET_NS / MS);
         client_sendf(r.admin, "LPOP q");
         bool is_left = contains(client_reply(r.admin, &reply), "job");
         assert_null(k->conn);

@@ -72,6 +72,37 @@ TEST(a_stopping_node_replies_to_every_command_that_it_executed)
     }
 }
 
+/* A library resends a whole pipeline if a reply is missing. Here each one arrives in ten parts, and
+ * the next one follows its last reply. */
+TEST(a_stopping_node_runs_a_pipeline_whole_or_not_at_all)
+{
+    for (uint32_t phase = 0; phase < 12; phase++) {
+        struct cluster c;
+        uint32_t node = phase % 3, sent = 0, replied = 0;
+        char next[32];
+        cluster_init(&c, 3, 1, 3);
+        struct client *k = client_open(&c, node);
+        bool done = false;
+        for (uint32_t ms = 0; !done; ms++, cluster_run(&c, 1)) {
+            assert_true(ms < 5000);
+            replied = 0;
+            for (size_t i = 0; i < k->got.size; i++) replied += k->got.data[i] == ':';
+            if (k->conn && ms % 5 == 0 && (sent % 20 || sent == replied))
+                client_sendf(k, "INCR a\r\nINCR a"), sent += 2;
+            if (ms < 100 + phase * 5) continue;
+            world_enter(c.w, node);
+            done = node_stop(c.member[node].node);
+            world_leave(c.w, node);
+        }
+        cluster_kill(&c, node);
+        assert_true(!k->conn && replied >= 40 && replied % 20 == 0);
+        assert_true(cluster_leader(&c, 0) < 3);
+        snprintf(next, sizeof next, ":%u\r\n", replied + 1);
+        client_check(client_open(&c, (node + 1) % 3), "INCR a", next);
+        cluster_deinit(&c);
+    }
+}
+
 /* Celery pops a job on one connection and then records it on another. It drops the job if that
  * second connection, or its subscriber's, closes first. */
 TEST(a_stopping_node_closes_a_consumer_before_the_other_connections_of_its_worker)

@@ -286,7 +286,8 @@ static uint64_t longest_search_ms(bool expires)
     if (expires) client_check(writer, "PEXPIRE d:{a} 50", ":1\r\n");
     for (int i = 0; i < CLIENTS; i++) k[i] = client_open(&c, (uint32_t)i % 3);
     for (uint64_t ms = 0; ms < 130; ms++, cluster_run(&c, 1)) {
-        if (ms == 50 && !expires) client_sendf(writer, "MULTI\r\nDEL d:{a}\r\nSET {d}log 1\r\nEXEC");
+        if (ms == 50 && !expires)
+            client_sendf(writer, "MULTI\r\nDEL d:{a}\r\nSET {d}log 1\r\nEXEC");
         for (uint64_t i = 0; i < CLIENTS && i <= ms; i++) {
             if (sent_ms[i] && now_ms(&c) - sent_ms[i] > longest) longest = now_ms(&c) - sent_ms[i];
             if (sent_ms[i] && !memmem(k[i]->got.data, k[i]->got.size, "*1\r\n*1", 6)) continue;

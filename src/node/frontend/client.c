@@ -11,7 +11,7 @@
  * input. A client that reaches that limit and reads no reply for CLIENT_STUCK_NS is deadlocked, so
  * its connection is closed. */
 #include "node/frontend/client_bus.h"
-#include "node/frontend/login.h"
+#include "node/frontend/wind_down.h"
 #include "node/frontend/observer.h"
 #include "node/frontend/pipeline_order.h"
 #include "node/frontend/reserved.h"
@@ -406,14 +406,17 @@ static size_t dispatch_input(struct client *c, struct bytes in)
             break;
         }
         if (!parse_next(c)) break;
-        bool is_last = login_ends_connection(c) && !window_has_more(c) &&
+        bool is_last = wind_down_is_active(c) && !window_has_more(c) &&
                        !(w.command && w.command->flags & CMD_NOAUTH && !login_has_ended(c));
-        if (is_last && !login_input_has_paused(c) && !c->conn->ended) {
+        if (is_last && !wind_down_input_has_paused(c) && !c->conn->ended) {
             window_finish(c, false);
             break;
         }
         bool taken = !c->args.count || dispatch_command(c, w.command);
         c->closing |= taken && is_last;
+        if (!c->input.pipelines && window_has_more(c) && w.command && !c->multi)
+            c->input.pipelines =
+                w.command->flags & (CMD_WRITE | CMD_SCRIPT) || w.command->kind == CMD_IS_EXEC;
         if (taken)
             c->requests.held_since = c->requests.began_at = 0;
         else if (!c->requests.held_since)
@@ -438,10 +441,11 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
     node_begin_event(n);
     io_set_activity(n->io, "reading client commands", UINT32_MAX);
     if (!c) return in.size; /* the connection was rejected and is closing */
-    bool had_ended = login_has_ended(c);
-    if (c->login) login_on_input(c, in);
-    if (had_ended && client_wait_reason(c))
-        return client_update_pause(c), 0; /* see close_after_login */
+    wind_down_on_input(c, in.size);
+    if (login_has_ended(c)) {
+        login_search_input(c, in);
+        if (client_wait_reason(c)) return client_update_pause(c), 0; /* see close_after_login */
+    }
     client_requeue_lost(c);
     cluster_config_admit(c);
     c->active_at = n->now;
@@ -547,6 +551,18 @@ static bool is_recheck_due(const struct client *c)
     return (c->node->now / CLIENTS_TICK_NS + c->id) % 16 == 0;
 }
 
+void wind_down_step(struct client *c)
+{
+    bool has_input = c->conn->input_bytes;
+    if (!wind_down_is_active(c) || !wind_down_input_has_paused(c)) return;
+    if (login_has_ended(c) ? !has_input || c->args.expected : !has_input && !c->replies.count) {
+        c->closing = true;
+        client_flush_replies(c);
+    } else if (has_input && !c->paused) {
+        yield_to_other_clients(c); /* runs the last command */
+    }
+}
+
 /* Takes the next step towards closing a client whose login winds down (login.h). */
 static void close_after_login(struct client *c)
 {
@@ -559,13 +575,8 @@ static void close_after_login(struct client *c)
         io_conn_pause(c->conn, false);
     } else if (blocked_is_waiting(client_first_request(c))) {
         if (has_ended) client_disconnect(c, true);
-    } else if (!login_ends_connection(c) || !login_input_has_paused(c)) {
-        return;
-    } else if (has_ended ? !has_input || c->args.expected : !has_input && !c->replies.count) {
-        c->closing = true;
-        client_flush_replies(c);
-    } else if (has_input && !c->paused) {
-        yield_to_other_clients(c); /* runs the last command */
+    } else {
+        wind_down_step(c);
     }
 }
 

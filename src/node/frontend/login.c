@@ -86,12 +86,9 @@ static bool renew(struct client *c, const struct cmd_args *args, uint64_t end)
 }
 
 /* The search stops at any other command that may change the connection's user. */
-void login_on_input(struct client *c, struct bytes in)
+void login_search_input(struct client *c, struct bytes in)
 {
     struct client_login *l = c->login;
-    if (c->in_bytes + in.size > l->seen_end) l->input_at = c->node->now;
-    l->seen_end = c->in_bytes + in.size;
-    if (!login_has_ended(c)) return;
     /* If the timer is late, the time at which the input has arrived is unknown. */
     if (!l->is_marked) mark_ended(l, c->in_bytes);
     if (l->was_searched) return;

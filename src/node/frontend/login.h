@@ -7,11 +7,8 @@
  * closes at the latest after LOGIN_DRAIN_NS. A blocking command that has taken nothing gets no
  * reply. As at a shutdown, a command without a reply has therefore not run.
  *
- * A library resends a whole pipeline if some of its replies are missing, so the connection must
- * close between two pipelines. Shortly before the end, it *winds down*: the last command of its
- * input waits until no more arrives. A client that needs that reply has then sent its whole
- * pipeline, and the connection closes after the replies. An idle one closes at once. Subscribers
- * and blocked clients stay until the end.
+ * Shortly before the end, the connection winds down (wind_down.h). Subscribers and blocked clients
+ * stay until the end.
  *
  * A successful AUTH or HELLO replaces the login, RESET removes it, and a failed AUTH leaves it.
  * Threading: event loop only. */
@@ -22,8 +19,6 @@
 
 #define LOGIN_SUBJECT_SIZE 256
 #define LOGIN_DRAIN_NS     (15000 * MS) /* longer than the deadline of a command */
-/* Input that pauses this long has ended. */
-constexpr uint64_t LOGIN_QUIET_NS = 200 * MS;
 
 struct login {
     int64_t ends_ms;                  /* Unix time; 0 for a login by password, which never ends */
@@ -51,9 +46,7 @@ struct client_login {
     struct timer timer;
     struct list link; /* in node->access.ended_logins once it winds down; otherwise unlinked */
     uint64_t winds_down_at, ends_at;
-    uint64_t input_at; /* when `seen_end` was read */
     /* Offsets among all bytes of the connection: */
-    uint64_t seen_end;
     uint64_t input_end;   /* the end of the input that had arrived when the login ended */
     uint64_t renewed_end; /* the end of the last waiting AUTH that has been accepted */
     bool is_marked;       /* `input_end` is set */
@@ -77,17 +70,12 @@ static inline bool login_winds_down(const struct client *c)
 {
     return c->login && c->node->now >= c->login->winds_down_at;
 }
-static inline bool login_input_has_paused(const struct client *c)
-{
-    return c->node->now >= c->login->input_at + LOGIN_QUIET_NS;
-}
-/* Returns true if the connection closes once its current pipeline has been answered. */
 static inline bool login_ends_connection(const struct client *c)
 {
-    return login_winds_down(c) && !c->exec_tail && (!c->subscriber || login_has_ended(c));
+    return login_winds_down(c) && (!c->subscriber || login_has_ended(c));
 }
-/* Call with the unconsumed input of a client that has a login. May renew it if it has ended. */
-void login_on_input(struct client *c, struct bytes in);
+/* Call with the client's unconsumed input if its login has ended. May renew the login. */
+void login_search_input(struct client *c, struct bytes in);
 /* Returns true if the current command has arrived after the end of the login. */
 static inline bool login_excludes_command(const struct client *c)
 {

@@ -3,8 +3,10 @@
  * When a node is drained or stops, it sends the address of another node to the clients that enabled
  * CLIENT MAINT_NOTIFICATIONS, as recent Redis client libraries do. It keeps serving them while they
  * move. A stopping node then stops reading, replies to every command that it has read, and only
- * then exits. A command that got no reply has therefore not run. */
+ * then exits. A command that got no reply has therefore not run. A client that pipelines writes
+ * first gets up to TXN_START_TIMEOUT_NS to finish its pipeline (wind_down.h). */
 #include "node/frontend/server_commands.h"
+#include "node/frontend/wind_down.h"
 #include "node/core/hosts.h"
 #include "node/core/feature.h"
 #include "node/core/rtt.h"
@@ -158,7 +160,11 @@ uint64_t shutdown_close_consumers(struct node *n)
 static void close_clients(struct node *n)
 {
     n->coordinator.stopping = n->now > n->frontend.shutdown.since + TXN_START_TIMEOUT_NS;
-    LIST_FOR_EACH_SAFE (struct client, client, &n->clients.all, link) shutdown_close_client(client);
+    LIST_FOR_EACH_SAFE (struct client, c, &n->clients.all, link) {
+        c->input.winds_down =
+            c->input.pipelines && !n->coordinator.stopping && !waits_for_nothing(c);
+        c->input.winds_down ? wind_down_step(c) : shutdown_close_client(c);
+    }
 }
 
 void node_resign(struct node *n)

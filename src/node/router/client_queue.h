@@ -229,6 +229,12 @@ struct client {
     int64_t created_ms;
     const struct command *last_command; /* NULL: none, or unknown command */
     uint64_t commands, in_bytes;
+    struct {                 /* frontend/wind_down.h */
+        uint64_t seen_end;   /* an offset among all bytes of the connection */
+        uint64_t arrived_at; /* when it was reached */
+        bool pipelines;      /* more input has once followed a command that may write */
+        bool winds_down;     /* because the node stops */
+    } input;
 };
 
 /* Returns the settings under which the client's next command runs. */

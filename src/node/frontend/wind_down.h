@@ -1,0 +1,35 @@
+/* Closing a connection between two pipelines, at the end of its login or of the node.
+ *
+ * A library resends a whole pipeline if some of its replies are missing, which would repeat the
+ * writes that have run. While a connection *winds down*, the last command of its input therefore
+ * waits until no more arrives. A client that needs that reply has then sent its whole pipeline, and
+ * the connection closes after the replies. An idle one closes at once.
+ *
+ * Threading: event loop only. */
+#ifndef SYNOD_NODE_FRONTEND_WIND_DOWN_H
+#define SYNOD_NODE_FRONTEND_WIND_DOWN_H
+
+#include "node/frontend/login.h"
+
+/* Input that pauses this long has ended. */
+constexpr uint64_t WIND_DOWN_QUIET_NS = 200 * MS;
+
+/* Call with the size of the client's unconsumed input. */
+static inline void wind_down_on_input(struct client *c, size_t size)
+{
+    if (c->in_bytes + size > c->input.seen_end) c->input.arrived_at = c->node->now;
+    c->input.seen_end = c->in_bytes + size;
+}
+static inline bool wind_down_input_has_paused(const struct client *c)
+{
+    return c->node->now >= c->input.arrived_at + WIND_DOWN_QUIET_NS;
+}
+/* Returns true if the connection closes once its current pipeline has been answered. */
+static inline bool wind_down_is_active(const struct client *c)
+{
+    return (c->input.winds_down || login_ends_connection(c)) && !c->exec_tail;
+}
+/* Closes an idle connection that winds down, or runs its last command. May free the client. */
+void wind_down_step(struct client *c);
+
+#endif
