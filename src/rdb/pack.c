@@ -63,7 +63,7 @@ static struct bytes ziplist_item(struct rdb_pack *p)
 }
 
 /* Encodes the size that follows a listpack item, at seven bits per byte, for backward traversal.
- * Like Redis, uses one byte more than necessary at the boundaries (16383 and so on). */
+ * This is the padded form (rdb_listpack_has_two_forms). */
 static unsigned put_backlen(uint8_t out[5], size_t size)
 {
     unsigned count = 1;
@@ -194,6 +194,21 @@ void rdb_listpack_string(struct buf *out, struct bytes s)
     }
     buf_append_bytes(out, s);
     put_size(out, from);
+}
+
+bool rdb_listpack_has_two_forms(struct bytes s)
+{
+    uint8_t back[5];
+    return put_backlen(back, 5 + s.size) > 1 && !back[0];
+}
+
+void rdb_listpack_drop_padding(struct buf *out, struct bytes s)
+{
+    uint8_t back[5];
+    unsigned count = put_backlen(back, 5 + s.size);
+    back[1] &= 0x7f;
+    out->size -= count;
+    buf_append(out, back + 1, count - 1);
 }
 
 void rdb_listpack_number(struct buf *out, int64_t v)

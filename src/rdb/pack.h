@@ -46,5 +46,11 @@ void rdb_listpack_begin(struct buf *out);
 void rdb_listpack_string(struct buf *out, struct bytes s);
 void rdb_listpack_number(struct buf *out, int64_t v);
 void rdb_listpack_end(struct buf *out, uint32_t items);
+/* Returns true if servers disagree on the size that follows this string. Older ones pad it with a
+ * leading zero, as rdb_listpack_string() does. Redis 8.8 and Valkey 9.1 do not, and each server
+ * reads only its own form. */
+bool rdb_listpack_has_two_forms(struct bytes s);
+/* Converts the last item of `out`, which is such a string, to the newer form. */
+void rdb_listpack_drop_padding(struct buf *out, struct bytes s);
 
 #endif

@@ -171,8 +171,25 @@ def synod_restores_stream_entries_of_every_length_from_redis(env):
         source.do("DEL", "s")
 
 
+def each_server_loads_exported_items_of_every_length(env, kind):
+    node, target = env.cluster(nodes=1, groups=1).up().nodes[0], Server(env, kind, "sanitize-dump-payload yes")
+    sizes = range(16300, 16400)  # the size that follows an item grows by a byte
+    for size in sizes:
+        node.do("XADD", "{k}stream", "*", "f", "x" * size)
+        node.do("SADD", f"{{k}}set{size}", 2, 1, "x" * size)
+    path, dialect = pathlib.Path(env.dir, "all.rdb"), {REDIS_7: "redis-7.0", REDIS_8: "redis"}.get(kind, "valkey")
+    run([env.synod, "export", str(path), "--for", dialect, "--at", f"{node.host}:{node.port}"])
+    expect(run([program(kind, "check-rdb"), str(path)]).returncode == 0)
+    path.replace(target.dir / "dump.rdb")
+    expect(target.do("DEBUG", "RELOAD", "NOSAVE") == b"OK")
+    expect(target.do("XRANGE", "{k}stream", "-", "+") == node.do("XRANGE", "{k}stream", "-", "+") and target.do("DBSIZE") == 1 + len(sizes))
+    if kind == REDIS_7:
+        expect(isinstance(target.do("RESTORE", "copy", 0, node.do("DUMP", "{k}stream")), Err), "a dump for a later Redis was accepted")
+
+
 if __name__ == "__main__":
     for_kinds(redis_cli_fetches_a_dump_and_a_replica_is_refused, KINDS if "--long" in sys.argv else [REDIS_7])
+    for_kinds(each_server_loads_exported_items_of_every_length, KINDS if "--long" in sys.argv else [REDIS_7])
     if "--long" in sys.argv:
         for test in (a_dump_needs_the_right_to_read_everything, a_node_without_the_data_sends_one_consistent_snapshot, a_dump_continues_when_another_node_dies,
                      a_failed_dump_does_not_look_complete, slow_and_dead_clients_hold_little_memory_and_release_their_snapshots,

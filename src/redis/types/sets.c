@@ -434,11 +434,19 @@ static bool has_unsorted_integers(const struct compact_list *l)
     return false;
 }
 
+/* Redis keeps no order in a set with such a long member anyway. */
+static bool has_member_of_two_forms(const struct compact_list *l)
+{
+    uint32_t i = 0;
+    while (i < l->count && !rdb_listpack_has_two_forms(compact_member_at(l, i))) i++;
+    return i < l->count;
+}
+
 /* Only a listpack keeps any order, but it needs Redis 7.2. */
 static void dump_list(const struct compact_list *l, uint8_t target, struct buf *out)
 {
     SCOPED_BUF pack = {0};
-    if (target == RDB_FOR_REDIS_7_0 || !has_unsorted_integers(l)) {
+    if (target == RDB_FOR_REDIS_7_0 || !has_unsorted_integers(l) || has_member_of_two_forms(l)) {
         buf_u8(out, RDB_SET);
         rdb_put_length(out, l->count);
         for (uint32_t i = 0; i < l->count; i++) rdb_put_string(out, compact_member_at(l, i));

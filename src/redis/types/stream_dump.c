@@ -34,6 +34,7 @@ struct node {
     struct stream_id first;
     struct buf names, pack; /* names: the first entry's field names, as blobs */
     uint32_t fields, items;
+    bool pads, has_unpadded; /* see rdb_listpack_has_two_forms */
 };
 
 static void number(struct node *n, int64_t v)
@@ -46,6 +47,9 @@ static void string(struct node *n, struct bytes s)
 {
     rdb_listpack_string(&n->pack, s);
     n->items++;
+    if (n->pads || !rdb_listpack_has_two_forms(s)) return;
+    rdb_listpack_drop_padding(&n->pack, s);
+    n->has_unpadded = true;
 }
 
 /* Returns true if the entry has the same field names as the node's first entry, in the same
@@ -344,7 +348,8 @@ bool stream_dump(struct view *v, const struct object *o, struct dump_part *part,
                  struct buf *out)
 {
     struct stream s;
-    struct node n = {0};
+    struct node n = {.pads = part->target == RDB_FOR_REDIS_7_0};
+    size_t type_at = out->size;
     stream_open(v, o, &s);
     uint64_t length = stream_length(&s), each = node_entries(v, o, length), rank = part->from;
     if (!rank) {
@@ -358,6 +363,8 @@ bool stream_dump(struct view *v, const struct object *o, struct dump_part *part,
     }
     if (rank < length)
         part->next = rank;
+    else if (!part->from && n.has_unpadded && part->target == RDB_FOR_REDIS)
+        put_rest(&s, out->data[type_at] = RDB_STREAM_5, out); /* so that older servers refuse it */
     else
         put_rest(&s, type_for(&s, part->target), out);
     buf_deinit(&n.names);
