@@ -55,6 +55,9 @@
  * R11. An operator's choice overrides balance. R6 moves no voter of a group with `replicas_held`,
  *     and none from its `held_leader`. That node leads if R7 lets it. Other groups make up for the
  *     imbalance where they can.
+ * R12. R6 moves no voter of a group that has had PLACEMENT_BALANCE_MOVES_MAX moves for balance. The
+ *     caller carries out only a part of each plan, and successive plans can undo each other's
+ *     parts. This rule ends any such cycle.
  *
  * Weight. A group's weight combines its fraction of the total size, its fraction of the total load,
  * and an equal amount per group, in the ratio that the options give. All weights sum to
@@ -82,6 +85,8 @@
 #define PLACEMENT_NODES_MAX    65534
 #define PLACEMENT_GROUPS_MAX   (1u << 20)
 #define PLACEMENT_WEIGHT_ALL   ((uint64_t)1 << 38)
+/* Enough to move every replica of the largest group twice. */
+constexpr uint8_t PLACEMENT_BALANCE_MOVES_MAX = 2 * PLACEMENT_REPLICAS_MAX;
 
 /* The state of a node as the replica placement planner sees it, which determines whether the node
  * keeps, receives or loses replicas. */
@@ -118,6 +123,7 @@ struct placement_group {
     uint64_t disk_bytes;                   /* the space that a new replica needs (R10) */
     bool replicas_held;                    /* see R11 */
     uint16_t held_leader;                  /* node id, or 0 */
+    uint8_t balance_moves;                 /* since the cluster last changed (R12) */
 };
 
 struct placement_options {

@@ -106,14 +106,14 @@ static bool step_is_better(const struct plan *pl, const struct step *a, const st
 }
 
 /* Existing voters do not move while their group has a voter on a down node, while a repair lacks a
- * majority (R6), or while they are held (R11). */
+ * majority (R6), while they are held (R11), or once they have moved too often (R12). */
 static bool may_move(const struct plan *pl, uint32_t replica)
 {
     uint32_t g = plan_replica_group(replica);
     const struct placement_group *now = &pl->in->groups[g];
     uint16_t node = pl->in->nodes[pl->node_of[pl->replica_place[replica]]].id;
     bool stays = pl->sum->repair_blocked || pl->group[g].down || now->replicas_held ||
-                 node == now->held_leader;
+                 node == now->held_leader || now->balance_moves >= PLACEMENT_BALANCE_MOVES_MAX;
     return !stays || plan_replica_is_new(pl, replica);
 }
 

@@ -2,7 +2,7 @@
  * automatic choice of the leaders' zone, and the encoding of both settings. */
 #include "test.h"
 #include "base/prng.h"
-#include "ring/placement.h"
+#include "ring/move_counts.h"
 #include "ring/zones.h"
 
 /* ---- placement ---- */
@@ -448,6 +448,88 @@ TEST(in_random_layouts_balancing_ends_although_hosts_are_dead, VERIFY)
             drive_in_turns(&w, seed);
         }
     }
+}
+
+static bool has_room(void *world, const struct placement_move *m)
+{
+    const struct world *w = world;
+    return m->add && w->group[m->group].disk_bytes <= w->node[m->add - 1].room_bytes;
+}
+
+static void set_room(struct world *w, const int64_t *disk_bytes)
+{
+    for (size_t i = 0; i < w->in.node_count; i++) {
+        int64_t room = disk_bytes[i];
+        for (const struct placement_group *g = w->group; g < w->group + w->in.group_count; g++)
+            for (size_t k = 0; k < g->count; k++)
+                room -= g->node[k] == w->node[i].id ? (int64_t)g->disk_bytes : 0;
+        w->node[i].room_bytes = room > 0 ? (uint64_t)room : 1;
+    }
+}
+
+/* A node dies among nearly full disks. Returns the most moves that one group has then made. */
+static unsigned most_moves_on_full_disks(uint64_t seed)
+{
+    struct prng r;
+    struct world w;
+    struct placement_move move[GROUPS];
+    int64_t disk_bytes[NODES], total = 0;
+    struct move_counts counts = {};
+    unsigned most = 0, moves[GROUPS] = {};
+    prng_init(&r, seed);
+    world_init(&w, &"abcabcabcab"[prng_below(&r, 7)], 2 + prng_below(&r, 15), 3);
+    w.in.options.survive_zone = false;
+    for (struct placement_group *g = w.group; g < w.group + w.in.group_count; g++)
+        total += 3 * (int64_t)(g->disk_bytes = g->size = 2 + prng_below(&r, 40));
+    for (size_t i = 0; i < w.in.node_count; i++)
+        disk_bytes[i] = total / (int64_t)w.in.node_count * (90 + (int64_t)prng_below(&r, 60)) / 100;
+    for (size_t i = 0; i < w.in.node_count; i++)
+        w.node[i].zone = (uint16_t)prng_below(&r, 1 + seed % 4);
+    adopt_plan(&w);
+    for (struct placement_group *g = w.group; g < w.group + w.in.group_count; g++)
+        if (!prng_below(&r, 3)) g->disk_bytes = g->size = 2 + prng_below(&r, 80);
+    w.node[0].role = PLACEMENT_DEAD;
+    for (; most < 100; make_move(&w, move), w.next_group = move->group + 1) {
+        set_room(&w, disk_bytes);
+        move_counts_apply(&counts, &w.in, w.group, 0);
+        plan(&w);
+        struct placement_limits limits = {1, 1, w.next_group, has_room, &w};
+        if (!placement_first_moves(&w.in, w.target, nullptr, 0, limits, w.scratch, move)) break;
+        if (move->drop == w.node[0].id) continue;
+        move_counts_add(&counts, move);
+        if (++moves[move->group] > most) most = moves[move->group];
+    }
+    move_counts_deinit(&counts);
+    return most;
+}
+
+/* The plans for the first two seeds undo each other. */
+TEST(balancing_ends_although_a_repair_waits_for_disk_space)
+{
+    assert_in_range(most_moves_on_full_disks(34445), 0, PLACEMENT_BALANCE_MOVES_MAX);
+    assert_in_range(most_moves_on_full_disks(44244), 0, PLACEMENT_BALANCE_MOVES_MAX);
+    for (uint64_t seed = 1; seed <= test_rounds(400); seed++)
+        assert_in_range(most_moves_on_full_disks(seed), 0, PLACEMENT_BALANCE_MOVES_MAX);
+}
+
+TEST(moves_are_counted_without_repeats_until_the_nodes_change_or_a_day_has_passed)
+{
+    struct world w;
+    struct move_counts counts = {};
+    struct placement_move out = {0, .add = 4, .drop = 1}, back = {0, .add = 1, .drop = 4};
+    world_init(&w, "aaaa", 2, 3);
+    for (int by_time = 0; by_time < 2; by_time++) {
+        move_counts_apply(&counts, &w.in, w.group, 0);
+        move_counts_add(&counts, &out), move_counts_add(&counts, &out);
+        move_counts_add(&counts, &back);
+        w.group[0].size++, w.node[0].room_bytes++;
+        move_counts_apply(&counts, &w.in, w.group, MOVE_COUNTS_LIFETIME_NS - 1);
+        assert_true(w.group[0].balance_moves == 2 && w.group[1].balance_moves == 0);
+        if (!by_time) w.node[3].role = PLACEMENT_DOWN;
+        move_counts_apply(&counts, &w.in, w.group, by_time ? MOVE_COUNTS_LIFETIME_NS : 0);
+        assert_int_equal(w.group[0].balance_moves, 0);
+    }
+    move_counts_deinit(&counts);
 }
 
 TEST(the_lanes_of_a_host_share_its_limit_on_moves)

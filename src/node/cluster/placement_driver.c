@@ -4,15 +4,15 @@
  * merges. Each group's leader then carries out the change (reconcile.c).
  *
  * The driver keeps no decision outside the map. Only the times for which a node has been
- * unreachable or a load has lasted are in memory, and they restart from zero when group 0 changes
- * its leader. Every node tracks which disks are full. */
+ * unreachable or a load has lasted, and the counts of moves, are in memory. The times restart from
+ * zero when group 0 changes its leader. Every node tracks which disks are full. */
 #include "node/cluster/cluster.h"
 #include "node/cluster/agreed_options.h"
 #include "node/core/hosts.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/cluster/zones.h"
-#include "ring/placement.h"
+#include "ring/move_counts.h"
 #include "node/groups/lost_keys.h"
 #include "node/replica/disk_space.h"
 
@@ -51,6 +51,7 @@ struct placement_driver {
     } full[NODE_POSITIONS + 1]; /* by position */
     uint64_t remove_at;         /* the earliest time for the next removal of a replaced node */
     uint32_t next_group;        /* see placement_limits.first_group */
+    struct move_counts moves;
     struct layout_state layout;
     struct zone_choice_state zone_choice;
 };
@@ -66,6 +67,7 @@ static struct placement_driver *driver_of(struct node *n)
 
 void placement_driver_free(struct node *n)
 {
+    if (n->cluster.placement_driver) move_counts_deinit(&n->cluster.placement_driver->moves);
     mem_free(n->cluster.placement_driver);
     n->cluster.placement_driver = NULL;
 }
@@ -390,6 +392,7 @@ static bool plan_make(struct plan *p, struct node *n)
     p->in.options = plan_options(p, n);
     p->scratch = mem_alloc(placement_scratch_size(p->in.node_count, p->in.group_count) + 1);
     if (!p->in.node_count || !p->in.group_count) return false;
+    move_counts_apply(&driver_of(n)->moves, &p->in, p->group, n->now);
     placement_plan(&p->in, p->scratch, p->target, &p->summary);
     return true;
 }
@@ -644,6 +647,7 @@ static void request_moves(struct placement_driver *d, struct plan *p, bool hold_
         reserve_room(p, m->add, planned_group(p, m->group)->disk_bytes);
         reserve_room(p, m->add_too, planned_group(p, m->group)->disk_bytes);
         d->next_group = m->group + 1;
+        if (is_optional(d->node, p, m)) move_counts_add(&d->moves, m);
         request_voters(d, m->group, voters_after(p, m));
     }
 }
