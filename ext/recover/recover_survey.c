@@ -479,7 +479,7 @@ void recover_survey_print(const struct recover_survey *s)
         if (has_forked_replica(&d->survivor, 0, ARCHIVE_SLOTS))
             printf("; it has writes that its cluster has lost, and lacks later ones");
         puts(d->survivor.log_is_damaged
-                 ? "; its log is damaged, and is used up to the first lost write"
+                 ? "; its log is damaged, and is used up to the first write that it may have lost"
                  : "");
         if (d->damage[0]) printf("          damaged: %s\n", d->damage);
     }

@@ -95,18 +95,43 @@ static struct survivor_replica *find_replica(const struct survivor *s, uint32_t 
     return bsearch(&group, s->replica, s->count, sizeof *s->replica, compare_group);
 }
 
+/* A node appends its own proposals to the WAL in the order of their timestamps. A copy that the WAL
+ * has moved is chosen already, and an adopted entry has a later ballot. */
+static void note_proposal(struct survivor_replica *r, const struct wal_record *w, uint64_t ts)
+{
+    struct survivor *s = r->survivor;
+    const struct paxos_entry *e = &w->entry;
+    if (paxos_ballot_replica(e->origin) != w->replica || e->ballot != e->origin ||
+        w->chosen >= e->position || e->position <= r->proposed.position)
+        return;
+    if (e->origin == r->proposed.origin)
+        s->unknown_records -= e->position - r->proposed.position - 1;
+    r->proposed = (struct paxos_id){e->position, e->origin};
+    if (!ts) return;
+    s->proposed_ts = u64_max(s->proposed_ts, ts);
+    if (!s->log_is_damaged) s->before_damage_ts = s->proposed_ts;
+    if (s->after_damage_ts == UINT64_MAX) s->after_damage_ts = s->proposed_ts;
+}
+
 static void add_entry(void *ctx, const struct wal_location *location, uint64_t lsn,
                       const struct wal_record *w)
 {
-    struct survivor_replica *r = find_replica(ctx, w->group);
+    struct survivor *s = ctx;
+    struct survivor_replica *r = find_replica(s, w->group);
     struct entry_value value = {0};
     struct effect first = {0};
+    if (s->log_is_damaged && lsn != s->next_lsn) {
+        s->after_damage_ts = UINT64_MAX;
+        s->unknown_records += lsn - s->next_lsn;
+    }
+    s->next_lsn = lsn + 1;
     if (!r || r->record.replica != w->replica) return;
     r->chosen = u64_max(r->chosen, w->chosen);
     if (w->type != WAL_ENTRY) return;
     if (w->entry.kind == PAXOS_CONFIG && w->entry.position > r->record.applied)
         note_config(r, w->value);
     bool is_data = w->entry.kind == PAXOS_DATA && entry_value_decode(w->value, &value);
+    note_proposal(r, w, value.commit_ts);
     struct reader effects = reader_of(value.effects);
     if (effects_next(&effects, &first) != 1 ||
         (first.op != EFFECT_SPLIT && first.op != EFFECT_MERGE))
@@ -231,11 +256,10 @@ static void chain(struct survivor_replica *r)
     r->in_base = applied - first;
     if (first) memmove(r->log, r->log + first, r->count * sizeof *r->log);
     r->is_forked = fork_is_marked(r->survivor->io, r->record.group, r->record.replica);
-    r->is_behind |= r->survivor->log_is_damaged || r->chosen > last || r->is_forked;
-    r->idle_until_ts = r->end_ts;
+    r->is_behind |= r->chosen > last || r->is_forked;
 }
 
-/* Call it when the scan of the WAL has stopped at damage. */
+/* Call it before the scan of the WAL passes any damage. */
 static void note_intact_end(struct survivor_replica *r)
 {
     for (size_t i = 0; i < r->count; i++) r->intact_ts = u64_max(r->intact_ts, r->log[i].ts);
@@ -249,15 +273,19 @@ static bool is_only_member(const struct survivor_replica *r)
     return true;
 }
 
-/* A node appends its own proposals to the WAL in the order of their timestamps. The WAL before the
- * damage therefore shows that a group without other members was idle, and has lost nothing then. */
-static void find_idle_groups(struct survivor *s)
+/* A group without other members has all its entries in this WAL, so it was idle wherever the WAL is
+ * readable. It has lost no later entry if its base or its chain goes beyond all damage, or if all
+ * lost records are known to lie between two readable entries. */
+static void judge_end(struct survivor_replica *r)
 {
-    uint64_t ts = 0;
-    for (struct survivor_replica *r = s->replica; r && r < s->replica + s->count; r++)
-        if (r->is_sole) ts = u64_max(ts, r->intact_ts);
-    for (struct survivor_replica *r = s->replica; r && r < s->replica + s->count; r++)
-        if (r->is_sole && r->end_ts >= r->intact_ts) r->idle_until_ts = u64_max(r->end_ts, ts);
+    const struct survivor *s = r->survivor;
+    r->is_sole = is_only_member(r);
+    bool has_last_entry = r->is_sole && !s->lacks_records && s->scan.has_end &&
+                          (r->end_ts >= s->after_damage_ts || !s->unknown_records);
+    r->is_behind |= s->log_is_damaged && !has_last_entry;
+    r->idle_until_ts = r->end_ts;
+    if (r->is_sole && (!r->is_behind || (s->log_is_damaged && r->end_ts >= r->intact_ts)))
+        r->idle_until_ts = u64_max(r->end_ts, r->is_behind ? s->before_damage_ts : s->proposed_ts);
 }
 
 /* The log of a split's child continues from the SPLIT entry, which only the parent has. */
@@ -308,7 +336,8 @@ bool survivor_open(struct survivor *s, char *error, size_t error_size)
     struct scan_sink sink = {.record = add_entry, .ctx = s};
     enum wal_open_result result = scan_run(&s->scan, s->io, s->keyring, &sink);
     s->log_is_damaged = result == WAL_E_CORRUPT || !s->scan.count;
-    for (uint32_t i = 0; s->log_is_damaged && i < s->count; i++) note_intact_end(&s->replica[i]);
+    if (s->log_is_damaged) s->after_damage_ts = UINT64_MAX;
+    for (uint32_t i = 0; i < s->count; i++) note_intact_end(&s->replica[i]);
     if (result == WAL_E_CORRUPT) result = scan_past_damage(&s->scan, &sink);
     if (result != WAL_OPENED) {
         snprintf(error, error_size, "%s", s->scan.message);
@@ -316,11 +345,10 @@ bool survivor_open(struct survivor *s, char *error, size_t error_size)
     }
     for (uint32_t i = 0; i < s->count; i++) {
         chain(&s->replica[i]);
-        s->replica[i].is_sole = is_only_member(&s->replica[i]);
+        judge_end(&s->replica[i]);
         if (!s->is_witness) find_unreadable(s, &s->replica[i].record);
     }
     for (uint32_t i = 0; i < s->count; i++) link_children(&s->replica[i]);
-    find_idle_groups(s);
     return true;
 }
 

@@ -40,6 +40,7 @@ struct survivor_replica {
     uint64_t intact_ts;         /* of its newest entry before any damage in the WAL */
     uint64_t chosen;            /* the highest position that the WAL records as chosen */
     struct paxos_id start, end; /* the entries at those timestamps, if they are known */
+    struct paxos_id proposed;   /* its last own proposal in the WAL */
     /* struct paxos_config: the members of the base, and all later ones that the WAL has. */
     struct buf configs;
     bool is_whole;    /* the log begins with the group */
@@ -69,6 +70,11 @@ struct survivor {
     /* The replicas' records are unreadable, so their slots are those of the map, and their bases
      * are taken to precede the whole log. Only a salvage may use such a survivor. */
     bool lacks_records;
+    /* The timestamps of the node's own proposals: the newest one before any damage, the first one
+     * after all damage (UINT64_MAX if there is none), and the newest one. */
+    uint64_t before_damage_ts, after_damage_ts, proposed_ts;
+    uint64_t next_lsn;
+    uint64_t unknown_records; /* lost ones, except the gaps between the proposals of one term */
     struct scan scan;
     struct buf record;
 };

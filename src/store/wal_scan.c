@@ -125,20 +125,24 @@ static uint32_t find_sequence(const struct scan *s, uint64_t sequence)
     return best;
 }
 
+static uint64_t expected_bytes(const struct scan *s, const struct scan_file *f)
+{
+    if (f->header_state == WAL_DECODE_OK && f->h.pages) return (uint64_t)f->h.pages * IO_BLOCK;
+    uint64_t largest = 0;
+    for (uint32_t i = 0; i < s->count; i++) largest = u64_max(largest, s->file[i].bytes);
+    return largest;
+}
+
 /* Rejects truncated segment files. Segments are created at their full size and no write changes it,
  * so a shorter file was truncated by another program and may have lost durable records. If a header
  * does not record the size, the largest file gives the expected size. A file without a valid header
  * is a spare of any size, unless it is so short that truncation may have removed the header. */
 static enum wal_open_result check_file_sizes(struct scan *s)
 {
-    uint64_t largest = 0;
-    for (uint32_t i = 0; i < s->count; i++)
-        if (s->file[i].bytes > largest) largest = s->file[i].bytes;
     for (uint32_t i = 0; i < s->count; i++) {
         const struct scan_file *f = &s->file[i];
         if (f->header_state != WAL_DECODE_OK && f->bytes >= IO_BLOCK) continue;
-        bool has_size = f->header_state == WAL_DECODE_OK && f->h.pages;
-        uint64_t expected = has_size ? (uint64_t)f->h.pages * IO_BLOCK : largest;
+        uint64_t expected = expected_bytes(s, f);
         if (f->bytes >= expected) continue;
         return FAIL(s, WAL_E_CORRUPT,
                     "write-ahead log segment %s is truncated: it has %llu of %llu bytes, and "
@@ -414,13 +418,18 @@ static void walk_past_damage(struct scan *s, uint32_t i, const struct scan_sink 
 {
     struct scan_file *f = &s->file[i];
     struct wal_block_header h;
+    s->has_end = false;
     if (!f->live && open_cipher(s, f) != WAL_OPENED) return;
     f->live = true;
+    s->has_end = f->bytes >= expected_bytes(s, f);
     for (s->offset = IO_BLOCK; s->offset < f->bytes; s->offset += IO_BLOCK) {
         const uint8_t *block = block_at(s, i, s->offset, &h);
-        if (block && h.sequence == f->h.sequence && wal_follows_chain(s->end, h.epoch, h.lsn) &&
-            deliver_records(s, f, block, &h, sink))
+        if (!block || h.sequence != f->h.sequence || !wal_follows_chain(s->end, h.epoch, h.lsn))
+            continue;
+        if (deliver_records(s, f, block, &h, sink))
             s->end = (struct wal_chain_end){h.lsn + h.count - 1, h.epoch};
+        else
+            s->proven = u64_max(s->proven, h.lsn);
     }
 }
 
@@ -432,6 +441,9 @@ enum wal_open_result scan_past_damage(struct scan *s, const struct scan_sink *si
     for (uint32_t i = find_successor(s, first - 1); i < s->count;
          i = find_successor(s, s->file[i].h.sequence))
         walk_past_damage(s, i, sink);
+    if (s->remembered.wal_id == s->wal_id) s->proven = u64_max(s->proven, s->remembered.lsn);
+    s->has_end &= wal_classify_tail(s->end, s->proven) == WAL_TAIL_TORN;
+    for (uint32_t i = 0; i < s->count; i++) s->has_end &= s->file[i].bytes >= IO_BLOCK;
     return s->read_error;
 }
 

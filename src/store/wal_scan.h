@@ -78,7 +78,8 @@ struct scan {
      * durable. If it is past that end, the WAL is corrupt. */
     uint64_t proven;
     struct wal_end_record remembered; /* Further proof, from outside the segments. */
-    bool torn; /* Data of a later write was found beyond the end of the chain. */
+    bool torn;    /* Data of a later write was found beyond the end of the chain. */
+    bool has_end; /* Set by scan_past_damage if nothing shows a loss after the last record. */
     struct scan_window window;
     struct buf plain;                /* The decrypted record. */
     enum wal_open_result read_error; /* WAL_E_IO once a read has failed. */

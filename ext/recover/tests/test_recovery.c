@@ -522,6 +522,50 @@ TEST(an_idle_group_of_a_lone_node_does_not_cost_the_writes_before_the_damage)
     }
 }
 
+enum aftermath { ALL_WRITE, ONE_WRITES, END_IS_LOST };
+
+/* The split flushes the marker, which is in group 0. */
+static struct audited recover_flushed_damage(enum aftermath aftermath, bool is_last_of_term)
+{
+    struct bank *b = bank_open(1, 1, 2, false, 1u << 20);
+    struct client *client = client_open(&b->c, 0);
+    b->wants_one_time = true;
+    client_check(client, "SET {b} 1", "+OK\r\n");
+    client_check(client, "SET {b} marker", "+OK\r\n");
+    if (is_last_of_term) {
+        cluster_kill(&b->c, 0), cluster_start(&b->c, 0);
+        cluster_settle(&b->c);
+        client = client_open(&b->c, 0);
+    }
+    client_check(client, "SET {b} 1", "+OK\r\n");
+    client_check(client, "SYNOD GROUP SPLIT 0", ":2\r\n");
+    cluster_run(&b->c, 1000);
+    if (aftermath != ONE_WRITES) write_steps(b, 0, 20);
+    for (int i = 0; i < 20; i++) {
+        client_check(client, aftermath == END_IS_LOST ? "SET {b} marker" : "SET {b} 1", "+OK\r\n");
+        cluster_run(&b->c, 2);
+    }
+    cluster_run(&b->c, 2000);
+    cluster_kill(&b->c, 0);
+    for (int i = 0; i <= 20; i++) world_each_file(b->c.w, 0, damage_marker, NULL);
+    destroy(b, 1);
+    return recover(b);
+}
+
+TEST(damage_in_a_flushed_part_of_a_lone_nodes_log_costs_no_write)
+{
+    struct audited o = recover_flushed_damage(ALL_WRITE, true);
+    assert_true(o.is_possible && !o.limit && o.steps_kept == 20);
+    o = recover_flushed_damage(ONE_WRITES, false);
+    assert_true(o.is_possible && !o.limit);
+}
+
+TEST(a_lone_nodes_log_is_cut_if_the_damage_may_have_taken_the_last_entry_of_a_group)
+{
+    assert_int_equal(recover_flushed_damage(ONE_WRITES, true).limit, RECOVERY_BEHIND);
+    assert_int_equal(recover_flushed_damage(END_IS_LOST, false).limit, RECOVERY_BEHIND);
+}
+
 TEST(a_recovery_after_random_faults_is_consistent_and_has_all_of_the_backup, VERIFY)
 {
     for (uint32_t seed = 0; seed < test_rounds(100); seed++) {
