@@ -410,7 +410,7 @@ static bool may_accept(struct step_ctx *t, const struct paxos_entry *e)
 {
     struct paxos *px = t->px;
     uint16_t leader = paxos_ballot_replica(e->ballot);
-    if (px->forked || history_is_foreign(px, leader)) return false;
+    if (px->forked || paxos_shuns(px, leader)) return false;
     if (history_continues_with(px, e)) return true;
     if (px->leader_chosen >= px->chosen) history_on_foreign_entry(t, leader);
     return false;
@@ -500,7 +500,7 @@ void follower_on_accept(struct step_ctx *t, const struct paxos_message *m)
     follower_commit(t, m->chosen);
     for (uint32_t k = 0; k < m->entry_count; k++) accept_entry(t, &m->entries[k], m->chosen);
     follower_accept_pending(t);
-    if (history_is_foreign(px, m->from)) return;
+    if (paxos_shuns(px, m->from)) return;
 
     uint64_t end = m->position + m->entry_count;
     if (px->streamed >= end && (!(m->flags & PAXOS_F_MORE) || MUTANT(doubt_ends_early)))

@@ -107,7 +107,7 @@ static void fetch(struct step_ctx *t, uint16_t from, uint64_t position)
 void catchup_note_chosen(struct step_ctx *t, uint16_t from, uint64_t chosen, bool at_once)
 {
     struct paxos *px = t->px;
-    if (history_is_foreign(px, from)) return;
+    if (paxos_shuns(px, from)) return;
     if (chosen > px->known_chosen) px->known_chosen = chosen;
     if (chosen <= px->chosen || px->role == PAXOS_LEADER) return;
     if (px->installing) { /* the snapshot must be installed first */

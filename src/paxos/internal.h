@@ -76,6 +76,12 @@ struct paxos_read_state {
     uint64_t done;
 };
 
+/* A replica that has another history (history.c). */
+struct paxos_foreign {
+    uint16_t replica; /* 0 if this element is unused */
+    bool has_entry;   /* an entry has shown that, since this replica last got a leader */
+};
+
 struct paxos {
     struct paxos_options opt;
     struct paxos_cell *window;
@@ -103,7 +109,10 @@ struct paxos {
     struct paxos_id last_valid;
     struct paxos_id turn;       /* as in struct paxos_message */
     paxos_ballot backed_ballot; /* the highest that is known to have chosen an entry of its own */
-    uint16_t foreign[PAXOS_MEMBERS_MAX]; /* a member's replica id, if it has another history */
+    struct paxos_foreign foreign[PAXOS_MEMBERS_MAX];
+    /* UINT64_MAX while this replica has a leader whose turn it shares. Otherwise the time at which
+     * that ended, or 0. */
+    uint64_t led_until;
     uint64_t doubt_until; /* see paxos_doubt_log; 0 once the log is known to be complete */
     uint64_t lsn, synced;
     /* During crash recovery, the highest log index known to be committed. Afterwards, the commit
@@ -283,9 +292,12 @@ uint64_t catchup_deadline(const struct paxos *px);
 /* Stops this replica for good. The caller must do nothing more in this step. */
 void history_halt(struct step_ctx *t);
 void history_note_chosen(struct paxos *px, struct paxos_id id);
-/* Returns false if a member's message must be ignored, because the sender has another history. */
+/* Call it at the end of each step. */
+void history_note_leader(struct step_ctx *t);
+/* Adds to an outgoing message what its receiver needs to compare the histories. */
+void history_stamp(const struct step_ctx *t, struct paxos_message *m);
+/* Returns false if a message must be ignored, because the sender has another history. */
 bool history_admits(struct step_ctx *t, const struct paxos_message *m);
-bool history_is_foreign(const struct paxos *px, uint16_t replica);
 /* Replica `from` has chosen an entry with which this replica's history does not continue. */
 void history_on_foreign_entry(struct step_ctx *t, uint16_t from);
 /* Returns false if `e` would be the next chosen entry, and its leader has proposed it on top of

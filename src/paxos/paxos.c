@@ -29,8 +29,7 @@ void paxos_send(struct step_ctx *t, uint16_t to, uint64_t after_lsn, struct paxo
     m.from = t->px->opt.replica;
     m.to = to;
     m.config = t->px->opt.config_id.position;
-    /* A former member may have a history that an unsafe recovery has given up. */
-    if (paxos_message_has_turn(&m) && paxos_member_of(t->px, to) >= 0) m.turn = t->px->turn;
+    history_stamp(t, &m);
     if (t->px->forked) return;
     if (MUTANT(skip_sync_wait)) after_lsn = 0;
     paxos_emit(t, (struct paxos_effect){
@@ -334,6 +333,7 @@ void paxos_installed(struct paxos *px, uint64_t position, struct paxos_id last_v
     ASSERT(px->started);
     if (px->role == PAXOS_LEADER) return;
     px->installing = false;
+    memset(px->foreign, 0, sizeof px->foreign);
     /* Skip on an equal position too: after a crash during an installation, the position is restored
      * but last_valid is not. */
     if (position >= px->chosen) skip_to(&t, position, last_valid);
@@ -414,9 +414,8 @@ static void step_message(struct step_ctx *t, const struct paxos_message *m)
 {
     struct paxos *px = t->px;
 
-    bool is_member = paxos_member_of(px, m->from) >= 0;
-    if (is_member && !history_admits(t, m)) return;
-    if (!is_member && !non_member_admitted(t, m)) return;
+    if (!history_admits(t, m)) return;
+    if (paxos_member_of(px, m->from) < 0 && !non_member_admitted(t, m)) return;
     if (m->promised > px->highest_seen) px->highest_seen = m->promised;
     /* If the promised ballot, or a later ballot of the same replica, is released, then the promised
      * ballot is released. Reports about this replica's own ballots are ignored. */
@@ -505,6 +504,7 @@ void paxos_step(struct paxos *px, const struct paxos_event *ev, const struct pax
     default: ASSERT(!"unknown event type");
     }
     if (!px->forked) config_update_role(&t);
+    history_note_leader(&t);
 }
 
 /* ---- queries ---- */

@@ -200,6 +200,9 @@ enum {
     /* On PREVOTE_OK and PROMISE: the sender may have forgotten entries (paxos_doubt_log). */
     PAXOS_F_DOUBT = 32,
     PAXOS_F_MORE = 64, /* On ACCEPT: the leader has entries after these. */
+    /* On NACK: the sender has a leader, and the receiver's history is another one (rule P23). */
+    PAXOS_F_FOREIGN = 16,
+    PAXOS_F_ALONE = 128, /* The sender leads, but has no recent sign of a majority (rule P23). */
 };
 
 struct paxos_message {
@@ -511,6 +514,11 @@ struct paxos_id paxos_config_id(const struct paxos *px);
 bool paxos_is_voter(const struct paxos *px);
 bool paxos_installing(const struct paxos *px);
 bool paxos_is_forked(const struct paxos *px); /* PAXOS_FX_FORKED has been emitted */
+/* Returns true if this replica ignores `replica`, because its last messages have shown another
+ * history (rule P23). */
+bool paxos_shuns(const struct paxos *px, uint16_t replica);
+/* Returns true if, since its start, this replica has had a leader and an entry of that leader. */
+bool paxos_was_led(const struct paxos *px);
 /* Returns the log index that the next proposed entry will get. */
 uint64_t paxos_next_position(const struct paxos *px);
 uint16_t paxos_leader(const struct paxos *px); /* replica id of the known leader, or 0 */

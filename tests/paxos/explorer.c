@@ -29,7 +29,8 @@
  * - No replica finds that its history differs (P23).
  *
  * With --impatient, histories can differ. The properties that depend on agreement then give way to
- * one: a leader chooses an entry only with a majority that has the same history up to it (P23).
+ * two: a leader chooses an entry only with a majority that has the same history up to it, and no
+ * replica halts or shuns another before the histories differ (P23).
  *
  * These reductions keep the state space small without hiding any order of events:
  * - Campaigns begin with PREPARE, because the pre-vote affects no checked property.
@@ -316,15 +317,20 @@ static void on_send(struct xreplica *r, const struct paxos_effect *fx)
     }
 }
 
+/* A leader that chooses a CONFIG entry has already forgotten the members that it removes. */
 static void check_same_history(const struct xreplica *r, uint64_t position)
 {
+    const struct paxos_config *c = &r->px.opt.config;
     uint8_t same = 0;
-    for (int i = 0; i < N; i++) {
-        const struct xreplica *o = &w->r[i];
+    if (r->px.opt.config_id.position == position) return;
+    for (int i = 0; i < c->count; i++) {
+        const struct xreplica *o = &w->r[c->member[i].replica - 1];
         bool has_other = o->applied >= position && o->fold_at[position] != r->fold;
-        if (o == r || (r->px.peer[i].match >= position && !has_other)) same |= (uint8_t)(1 << i);
+        if (o == r || (r->px.peer[i].match >= position && !has_other))
+            same |= (uint8_t)(1 << (o - w->r));
     }
-    if (!majority(same, 0)) violate("a replica with another history has confirmed an entry");
+    if (!majority(same, number_of(c)))
+        violate("a replica with another history has confirmed an entry");
 }
 
 static void on_chosen(struct xreplica *r, const struct paxos_effect *fx)
@@ -346,13 +352,15 @@ static void on_chosen(struct xreplica *r, const struct paxos_effect *fx)
     if (e->kind != PAXOS_CONFIG && valid != fx->valid)
         violate("effect chain: an entry was applied to a different state than it was evaluated on");
     r->fold_at[e->position] = r->fold;
+    uint64_t *truth = &w->truth[e->position], *fold = &w->fold[e->position];
     if (bound.impatient) {
+        w->has_two_histories |= *truth && *truth != entry_identity(e);
+        *truth = entry_identity(e);
         if (r->px.role == PAXOS_LEADER) check_same_history(r, e->position);
         return;
     }
     if (!is_chosen_on_disk(e))
         violate("an entry was treated as chosen although no majority has it on disk");
-    uint64_t *truth = &w->truth[e->position], *fold = &w->fold[e->position];
     if (*truth && *truth != entry_identity(e))
         violate("agreement: two replicas treated different values as chosen");
     if (*truth && *fold != r->fold)
@@ -421,7 +429,7 @@ static void on_effect(void *ctx, const struct paxos_effect *fx)
     case PAXOS_FX_SERVE_FETCH: on_serve_fetch(r, fx); break;
     case PAXOS_FX_SERVING: check_complete(r); break;
     case PAXOS_FX_FORKED:
-        if (!bound.impatient) violate("a replica has halted, although no entry was lost");
+        if (!w->has_two_histories) violate("a replica has halted, although no entry was lost");
         break;
     default: break;
     }
@@ -442,6 +450,8 @@ static void step(struct xreplica *r, struct paxos_event ev)
     }
     paxos_step(&r->px, &ev, &sink);
     if (!out_of_bounds) paxos_check(&r->px);
+    for (uint16_t id = 1; id <= N && !w->has_two_histories; id++)
+        if (paxos_shuns(&r->px, id)) violate("a replica is shunned, although no entry was lost");
 }
 
 /* ---- Disk ---- */
@@ -589,8 +599,10 @@ static uint64_t *put_machine(uint64_t *to, const struct paxos *px)
     memcpy(to, field, sizeof field);
     to += sizeof field / sizeof *field;
     if (bound.losses) *to++ = px->doubt_until, *to++ = px->votes & px->doubts, *to++ = px->forked;
-    for (int i = 0; bound.impatient && i < N; i++) *to++ = px->foreign[i];
+    for (int i = 0; bound.impatient && i < N; i++)
+        *to++ = px->foreign[i].replica * 2u + px->foreign[i].has_entry;
     if (bound.impatient) *to++ = px->backed_ballot >= px->promised ? px->backed_ballot : 0;
+    if (bound.impatient && bound.configs) *to++ = px->led_until;
     if (bound.configs)
         *to++ = px->opt.config_id.position, *to++ = px->opt.config_id.origin, *to++ = px->config_at;
     for (int i = 0; i < px->opt.config.count && px->role >= PAXOS_CANDIDATE; i++) {
@@ -805,6 +817,12 @@ static void leases_store(void)
     }
 }
 
+/* With two histories, there is no single configuration in force. */
+static uint32_t next_config(const struct xreplica *r)
+{
+    return 1 + (bound.impatient ? number_of(&r->px.opt.config) : config_at(POSITIONS).config);
+}
+
 void act(struct action a)
 {
     struct xreplica *r = &w->r[a.replica];
@@ -831,7 +849,7 @@ void act(struct action a)
                                      .hash = w->data});
         break;
     case A_RECONFIGURE: {
-        uint64_t value = CONFIG_VALUE + config_at(POSITIONS).config + 1;
+        uint64_t value = CONFIG_VALUE + next_config(r);
         w->configs += 1;
         step(r, (struct paxos_event){.type = PAXOS_EV_RECONFIGURE,
                                      .value = (void *)(uintptr_t)value,
@@ -889,8 +907,7 @@ uint32_t actions(struct action *out)
         if (may_campaign(r)) out[n++] = (struct action){A_CAMPAIGN, i, 0};
         if (w->data < bound.data && paxos_can_propose(&r->px, 1))
             out[n++] = (struct action){A_PROPOSE, i, 0};
-        if (w->configs < bound.configs && paxos_can_reconfigure(&r->px) &&
-            config_at(POSITIONS).config + 1 < CONFIGS)
+        if (w->configs < bound.configs && paxos_can_reconfigure(&r->px) && next_config(r) < CONFIGS)
             out[n++] = (struct action){A_RECONFIGURE, i, 0};
         if (w->handovers < bound.handovers && r->px.role == PAXOS_FOLLOWER && r->px.ballot)
             out[n++] = (struct action){A_RESIGN, i, 0};

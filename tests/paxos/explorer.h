@@ -84,6 +84,7 @@ struct world {
     struct xconfig config[BALLOTS][POSITIONS];
     uint8_t under[BALLOTS][POSITIONS]; /* the configuration whose votes its proposer counts */
     uint64_t truth[POSITIONS], fold[POSITIONS];
+    bool has_two_histories;   /* two values were treated as chosen at one position */
     struct xmessage net[NET]; /* Only the first net_count elements are meaningful. */
 };
 

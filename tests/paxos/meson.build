@@ -32,6 +32,8 @@ test('paxos explorer power cut walks', paxos_explorer, args: ['--losses', '1', '
   suite: ['explorer', 'verify'], timeout: 300)
 test('paxos explorer two histories', paxos_explorer, args: ['--losses', '1', '--impatient', '--data', '2', '--crashes', '0', '--dups', '0',
   '--fetches', '0'], suite: ['explorer', 'background'], timeout: 900)
+test('paxos explorer two histories of members', paxos_explorer_reconfig, args: ['--losses', '1', '--impatient', '--ballots', '3',
+  '--data', '2', '--crashes', '0', '--dups', '0', '--walks', '100000'], suite: ['explorer', 'verify'], timeout: 300)
 test('paxos explorer walks', paxos_explorer, args: ['--ballots', '4', '--data', '3', '--walks', '100000'], suite: ['explorer', 'verify'],
   timeout: 300)
 test('paxos explorer leases', paxos_explorer, args: ['--leases', '--crashes', '0', '--dups', '0', '--fetches', '0', '--data', '0',

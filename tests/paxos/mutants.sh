@@ -48,6 +48,8 @@ expect_detected resign_with_later_chosen "$explorer" $search --data 0 --handover
 expect_detected doubt_ignored "$explorer" --losses 1 --crashes 0 --dups 0 --fetches 0
 expect_detected doubt_ends_early env "$unit" trace
 expect_detected ignore_turn env "$unit" trace
+expect_detected shun_for_good env "$unit" trace
+expect_detected lone_leader_is_believed env "$unit" trace
 expect_detected skip_foreign_entry env "$unit" trace
 expect_detected count_other_history "$explorer" --losses 1 --impatient --data 2 --crashes 0 --dups 0 --fetches 0
 

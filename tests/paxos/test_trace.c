@@ -1299,7 +1299,7 @@ TEST(a_replica_neither_accepts_nor_learns_an_entry_on_top_of_another_history)
     NODE(b, .id = 1, .replicas = 3);
     apply_a_at_2(&b);
     node_recv(&b, LEARN(.from = 3, .chosen = 3, ENTRIES(E(3, B(2, 3), 'C', 2, B(2, 3)))));
-    assert_true(b.px.last == 2 && history_is_foreign(&b.px, 3) && !paxos_is_forked(&b.px));
+    assert_true(b.px.last == 2 && paxos_shuns(&b.px, 3) && !paxos_is_forked(&b.px));
     assert_int_equal(paxos_known_chosen(&b.px), 2);
     /* It halts only once a majority has accepted an entry of the other history's leader. */
     node_recv(
@@ -1330,6 +1330,63 @@ TEST(a_leader_does_not_count_a_replica_that_has_chosen_another_entry)
     assert_int_equal(paxos_chosen(&n.px), 2);
     node_end(&n);
     node_end(&other);
+}
+
+TEST(a_replica_is_shunned_only_while_its_messages_contradict_the_history)
+{
+    NODE(n, .id = 1, .replicas = 3);
+    apply_a_at_2(&n);
+    node_recv(&n, PREVOTE(.from = 3, .ballot = B(3, 3), .position = 2, .turn = {2, B(2, 3)}));
+    assert_true(paxos_shuns(&n.px, 3));
+    node_recv(&n, PREVOTE(.from = 3, .ballot = B(5, 3), .position = 3, .turn = {3, B(4, 2)}));
+    assert_false(paxos_shuns(&n.px, 3));
+    node_end(&n);
+}
+
+TEST(a_leader_without_a_recent_majority_halts_no_replica)
+{
+    NODE(paused, .id = 3, .replicas = 3);
+    node_lead(&paused);
+    struct paxos_message m = {.type = PAXOS_COMMIT, .to = 1};
+    history_stamp(&(struct step_ctx){&paused.px, .now = paused.now}, &m);
+    assert_int_equal(m.flags, 0);
+    history_stamp(&(struct step_ctx){&paused.px, .now = paused.now + 2 * NODE_LEASE}, &m);
+    NODE(n, .id = 1, .replicas = 3);
+    apply_a_at_2(&n);
+    node_recv(&n, COMMIT(.from = 3, .flags = m.flags, .ballot = B(2, 3), .turn = {2, B(2, 3)}));
+    assert_true(paxos_shuns(&n.px, 3) && !paxos_is_forked(&n.px));
+    node_end(&n);
+    node_end(&paused);
+}
+
+/* Replica 4 claims a configuration at position 2, where replica 1 has chosen a write. */
+TEST(of_two_histories_with_a_majority_the_one_with_the_older_members_continues)
+{
+    struct paxos_message commit =
+        COMMIT(.from = 4, .ballot = B(1, 4), .chosen = 3, .config = 2, .turn = {3, B(1, 4)});
+    NODE(n, .id = 1, .replicas = 3);
+    apply_a_at_2(&n);
+    node_recv(&n, commit);
+    EXPECT_TRACE(&n, "send 1->4 nack b=1.4 promised=1.2 at=2 chosen=2 stream\n");
+    node_tick(&n, 2 * NODE_LEASE / MS);
+    n.now += 8 * NODE_TIMEOUT;
+    node_recv(&n, commit);
+    assert_true(paxos_is_forked(&n.px));
+    node_end(&n);
+}
+
+/* The record of an installation has the chosen position, but the last flushed configuration. */
+TEST(a_restart_during_an_installation_is_no_other_history)
+{
+    struct node n = {.id = 1, .replicas = 3};
+    node_init(&n);
+    paxos_restore_applied(&n.px, 5, (struct paxos_id){});
+    paxos_restore_installing(&n.px);
+    node_start(&n);
+    node_recv(&n,
+              COMMIT(.from = 2, .ballot = B(1, 2), .chosen = 9, .config = 4, .turn = {1, B(1, 2)}));
+    assert_false(paxos_is_forked(&n.px) || paxos_shuns(&n.px, 2));
+    node_end(&n);
 }
 
 /* At cluster version 27, the NACK for a gap is an ACCEPTED with another type, and keeps its mark.

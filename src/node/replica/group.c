@@ -370,7 +370,7 @@ static bool is_from_lost_member(const struct group *g, const struct paxos_messag
     if (!g->shard || !g->shard->recovered_ms || m->from >= g->config.next_replica) return false;
     for (int i = 0; i < g->config.count; i++)
         if (g->config.member[i].replica == m->from) return false;
-    return m->config >= g->config_id.position || m->type == PAXOS_LEARN;
+    return true;
 }
 
 void group_message(struct group *g, struct bytes payload, struct shared_buf *parent_buf,
@@ -387,7 +387,10 @@ void group_message(struct group *g, struct bytes payload, struct shared_buf *par
         return;
     }
     if (m.to != g->replica) return; /* addressed to an earlier replica on this node */
-    if (is_from_lost_member(g, &m)) return;
+    if (is_from_lost_member(g, &m)) {
+        if (m.config >= g->config_id.position || m.type == PAXOS_LEARN) return;
+        m.turn = (struct paxos_id){0}; /* its history must not halt this replica */
+    }
     if (!group_node_of(g, m.from)) group_note_non_member(g, m.from, from);
     if (group_node_of(g, m.from) != from) {
         n->stats.bad_frames++;
