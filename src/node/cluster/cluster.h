@@ -269,6 +269,8 @@ void rollback_reject_peer(struct node *n, struct io_conn *c, struct peer *p,
  * state, or this node was rejected as an initial member but can join through a seed instead.
  * Returns false for any other rejection. */
 bool rollback_on_rejected(struct node *n, struct peer *p, const struct refusal *why);
+/* Returns the value of wire_hello.has_gone_on for node `to`. */
+bool rollback_has_gone_on(struct node *n, uint16_t to);
 /* Returns true if the HELLO comes from a process that this node has reached at the peer's address,
  * or from one that knows of its own rollback. */
 bool rollback_may_check(const struct node *n, const struct peer *p, const struct wire_hello *h);

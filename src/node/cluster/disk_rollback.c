@@ -4,14 +4,21 @@
  * Before a node talks to a peer, it stores the peer's current incarnation on disk. It can therefore
  * recognize a peer that has forgotten an incarnation, and it rejects that peer. A rejected node
  * stops participating. If its groups can continue without it, its data is set aside and it rejoins
- * as a new, empty node. Both sides store the rejection, so that no restart ends it. */
+ * as a new, empty node. Both sides store the rejection, so that no restart ends it.
+ *
+ * A rejection comes too late if the node's groups have already gone on with its votes, and depend
+ * on them. The peer then admits the node, and the replicas compare their histories (P23). */
 #include "node/cluster/cluster.h"
+#include "node/core/event_log.h"
+#include "node/core/rtt.h"
 #include "base/assert.h"
 #include "base/mem.h"
 
 #include <stdio.h>
 
-#define AHEAD_EXCESS_MS_MAX 60000 /* of the saved data_ahead_ms over the true one */
+#define AHEAD_EXCESS_MS_MAX 60000       /* of the saved data_ahead_ms over the true one */
+#define ECHO_AGE_MAX        (2000 * MS) /* a connected peer echoes a heartbeat more often */
+#define VERSION_GOES_ON     28          /* the first cluster version with wire_hello.has_gone_on */
 
 static struct identity_claim claim_of(const struct wire_hello *h)
 {
@@ -22,7 +29,7 @@ bool rollback_detect(const struct node *n, const struct peer *p, const struct wi
 {
     if (!h->history.id[0]) return true;
     struct identity_claim claim = claim_of(h);
-    return !identity_admits(&n->identity, &claim, p->wal_synced);
+    return !h->has_gone_on && !identity_admits(&n->identity, &claim, p->wal_synced);
 }
 
 bool rollback_may_check(const struct node *n, const struct peer *p, const struct wire_hello *h)
@@ -234,10 +241,64 @@ void rollback_set_aside(struct node *n, const char *join, const char *reason)
                      reason, id->join);
 }
 
+/* Returns the voters that have echoed a heartbeat sent after `since`, less the other voters. This
+ * node counts among the former. */
+static int vote_margin(const struct group *g, uint64_t since)
+{
+    int margin = 0;
+    for (const struct paxos_member *m = g->config.member; m < g->config.member + g->config.count;
+         m++) {
+        const struct peer *p = node_peer(g->node, m->node);
+        bool is_present = m->replica == g->replica || (p && p->state_valid_at > since);
+        if (m->role != PAXOS_LEARNER) margin += is_present ? 1 : -1;
+    }
+    return margin;
+}
+
+/* Returns true if each group in which this node votes has had a leader in this run, and has a
+ * majority of nodes that accept this one, and if some group has none without it. */
+static bool is_relied_on(const struct node *n, uint64_t since)
+{
+    bool is_needed = false;
+    if (!n->lifecycle.active || node_cluster_version(n) < VERSION_GOES_ON) return false;
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        const struct group *g = n->group[i];
+        int at = g->px ? paxos_config_member(&g->config, n->identity.node) : -1;
+        if (at < 0 || g->config.member[at].role == PAXOS_LEARNER) continue;
+        int margin = vote_margin(g, since);
+        if (margin <= 0 || !paxos_was_led(g->px)) return false;
+        is_needed |= margin <= 2 && g->config.count > 1;
+    }
+    return is_needed;
+}
+
+/* The echoes must follow the rejection, because a process that was restored together with its
+ * memory believes that it still has its peers. */
+bool rollback_has_gone_on(struct node *n, uint16_t to)
+{
+    const struct peer *p = node_peer(n, to);
+    return p && p->rejected_at > p->report_at && is_relied_on(n, p->rejected_at);
+}
+
+static bool outlasts_rejection(struct node *n, struct peer *p)
+{
+    uint64_t age_max = ECHO_AGE_MAX + node_cluster_allowance(n);
+    if (!is_relied_on(n, u64_max(p->state_valid_at, n->now - u64_min(n->now, age_max))))
+        return false;
+    if (p->rejected_at > p->report_at) return true;
+    p->rejected_at = n->now;
+    node_log_event(n, LOG_LEVEL_ERROR, "disk",
+                   "node %u reports that this node's disk was rolled back, but a majority has "
+                   "already gone on with it; run `synod doctor`, and check the disk",
+                   p->id);
+    return true;
+}
+
 bool rollback_on_rejected(struct node *n, struct peer *p, const struct refusal *why)
 {
     bool replaceable = why->code == REFUSAL_DISPENSABLE;
     if (!replaceable && why->code != REFUSAL_ROLLED_BACK) return false;
+    if (outlasts_rejection(n, p)) return true;
     struct rejection r = {.by = p->id, .replaceable = replaceable};
     snprintf(r.text, sizeof r.text, "%.*s", (int)sizeof r.text - 1, why->text);
     if (n->identity.rolled_back && !replaceable)

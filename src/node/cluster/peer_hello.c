@@ -31,6 +31,7 @@ void peers_send_hello(struct node *n, struct io_conn *c, uint16_t to)
                        .groups = n->identity.groups,
                        .sentinel_port = {n->config.sentinel_port[0], n->config.sentinel_port[1]},
                        .incarnation = n->identity.incarnation,
+                       .has_gone_on = rollback_has_gone_on(n, to),
                        .receiver_disk = disk_of(n, to),
                        .colocation = bytes_str(n->identity.colocation.text),
                        .peer = bytes_str(n->advertised.peer),
@@ -244,6 +245,7 @@ bool peer_hello_admit(struct node *n, struct io_conn *c, struct peer *p, const s
         rollback_reject_peer(n, c, p, h);
         return false;
     }
+    if (h->has_gone_on) p->wal_synced = 0; /* that was the end of a log that the peer has lost */
     rollback_record_peer(n, p, h, disk_of(n, p->id));
     record_hello(n, p, h);
     return true;

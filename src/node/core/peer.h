@@ -104,6 +104,7 @@ struct peer {
     /* A local time that is no later than the moment at which the peer built its latest status
      * report. It bounds how stale this node's follower replicas can be. */
     uint64_t state_valid_at;
+    uint64_t rejected_at; /* when it began to reject this node as rolled back (disk_rollback.c) */
     uint64_t echo_awaited_since; /* a handshake after which the peer must echo a heartbeat */
     struct io_conn *in;          /* dialled by the peer; set after its HELLO */
     uint64_t in_since;           /* the time of that HELLO */

@@ -199,7 +199,8 @@ static void hello_codec(struct codec *c, struct wire_hello *h)
     for (int i = 0; i < 2 && codec_more(c, true); i++)
         codec_u16(c, &h->sentinel_port[i], UINT16_MAX);
     if (codec_more(c, true)) codec_u8(c, &h->protocol, UINT8_MAX);
-    if (codec_more(c, h->options.size)) codec_blob(c, &h->options, SIZE_MAX);
+    if (codec_more(c, h->options.size || h->has_gone_on)) codec_blob(c, &h->options, SIZE_MAX);
+    if (codec_more(c, h->has_gone_on)) codec_flags(c, CODEC_U8, 0b1, &h->has_gone_on);
 }
 
 void wire_put_hello(struct buf *out, const struct wire_hello *h)

@@ -94,6 +94,9 @@ struct wire_hello {
     uint16_t sentinel_port[2]; /* as in struct node_config */
     uint8_t protocol;          /* the sender's WIRE_PROTOCOL */
     struct bytes options;      /* a list of node/cluster/agreed_options.h */
+    /* The receiver has rejected the sender as rolled back, but its groups have gone on with it.
+     * Needs cluster version 28. */
+    bool has_gone_on;
 };
 
 struct wire_heartbeat {
