@@ -2,12 +2,13 @@
 #include "remedy.h"
 
 #include "base/array.h"
+#include "node/cluster/stop_check.h"
 #include "node/groups/groups.h"
 #include "node/replica/fork.h"
 
 #define OK "+OK\r\n"
 
-enum { FORGETS, HOLDS, LAGS };
+enum { FORGETS, HOLDS, LAGS, SPARE };
 enum { WAIT_MS = 30'000, ORDERS = 40 };
 
 static struct group *replica_on(struct cluster *c, uint32_t node)
@@ -196,6 +197,138 @@ TEST(the_majority_continues_although_the_lost_history_has_higher_ballots)
     }
 }
 
+static void lead_on(struct cluster *c, uint32_t group, uint32_t node)
+{
+    struct client *k = client_open(c, node);
+    client_sendf(k, "SYNOD GROUP TRANSFER %u %u", group, node + 1);
+    client_expect(k, OK);
+    cluster_run(c, 3000);
+    assert_int_equal(cluster_leader(c, group), node);
+}
+
+/* The first node lags, so the new history's ballot is the lower one. */
+TEST(a_replica_counts_again_if_the_group_has_lost_only_an_election)
+{
+    for (uint32_t stops = 0; stops < 2; stops++) {
+        struct cluster c;
+        struct stop_verdict verdict;
+        cluster_init(&c, 3, 2, 3);
+        lead_on(&c, 1, 0);
+        cluster_kill(&c, 0);
+        cluster_copy_disk(&c, 1);
+        cluster_settle(&c);
+        cluster_run(&c, 1000);
+        cluster_kill(&c, 1), cluster_kill(&c, 2);
+        cluster_restore_disk(&c, 1);
+        cluster_start(&c, 0), cluster_start(&c, 1);
+        cluster_settle(&c);
+        client_check(client_open(&c, 0), "SET a 1", OK);
+        cluster_start(&c, 2);
+        cluster_run(&c, 5000);
+        assert_false(group_is_forked(group_find(c.member[2].node, 1)));
+        if (!group_is_forked(replica_on(&c, 2)))
+            assert_true(stop_check_cluster(c.member[0].node, &verdict));
+        cluster_kill(&c, stops);
+        cluster_run(&c, 5000);
+        client_check(client_open(&c, 2), "INCR a", ":2\r\n");
+        cluster_deinit(&c);
+    }
+}
+
+/* HOLDS still believes that it leads, and remembers the end of the log that FORGETS had. */
+TEST(a_paused_leader_of_the_lost_history_does_not_halt_the_majority, CI)
+{
+    for (int writes = 1; writes <= ORDERS; writes += ORDERS - 1) {
+        struct cluster c;
+        start(&c);
+        write_all(&c, FORGETS, "SET old", "v", 3);
+        cluster_run(&c, 1000);
+        cluster_kill(&c, LAGS);
+        cluster_run(&c, 2000);
+        cluster_copy_disk(&c, FORGETS);
+        for (int i = 0; i < 4; i++) lead_on(&c, 0, i % 2 ? HOLDS : FORGETS);
+        write_all(&c, HOLDS, "SET order", "v", ORDERS);
+        world_pause(c.w, HOLDS, 10'000 * MS);
+        cluster_kill(&c, FORGETS);
+        cluster_restore_disk(&c, FORGETS);
+        cluster_start(&c, FORGETS), cluster_start(&c, LAGS);
+        cluster_run(&c, 4000);
+        lead_on(&c, 0, FORGETS);
+        write_all(&c, LAGS, "SET new", "v", writes);
+        cluster_run(&c, 12'000);
+        expect_orders_kept(&c);
+        client_check(client_open(&c, HOLDS), "EXISTS new0 order0", ":1\r\n");
+        cluster_deinit(&c);
+    }
+}
+
+/* HOLDS knows an incarnation of FORGETS that its disk has lost. */
+static void lose_restarts(struct cluster *c)
+{
+    write_all(c, FORGETS, "SET old", "v", 3);
+    cluster_run(c, 1000);
+    cluster_kill(c, LAGS);
+    cluster_run(c, 2000);
+    cluster_copy_disk(c, FORGETS);
+    for (int i = 0; i < 3; i++) {
+        cluster_kill(c, FORGETS), cluster_start(c, FORGETS);
+        cluster_settle(c);
+    }
+    write_all(c, FORGETS, "SET order", "v", ORDERS);
+    cluster_run(c, 500);
+    cluster_kill(c, FORGETS), cluster_kill(c, HOLDS);
+    cluster_restore_disk(c, FORGETS);
+    cluster_start(c, FORGETS), cluster_start(c, LAGS);
+    cluster_run(c, 3000);
+    write_all(c, LAGS, "SET new", "v", 3);
+}
+
+TEST(a_returning_node_does_not_stop_a_rolled_back_one_with_which_the_majority_has_gone_on, CI)
+{
+    for (uint32_t leader = FORGETS; leader <= LAGS; leader += LAGS - FORGETS) {
+        struct cluster c;
+        start(&c);
+        lose_restarts(&c);
+        lead_on(&c, 0, leader);
+        cluster_start(&c, HOLDS);
+        cluster_run(&c, 6000);
+        expect_orders_kept(&c);
+        cluster_kill(&c, FORGETS), cluster_start(&c, FORGETS);
+        cluster_run(&c, 3000);
+        for (uint32_t node = 0; node < 3; node++)
+            client_check(client_open(&c, node), "EXISTS old0 new0 order0", ":2\r\n");
+        cluster_deinit(&c);
+    }
+}
+
+static bool doctor_says(struct cluster *c, uint32_t node, const char *words)
+{
+    SCOPED_BUF reply = {};
+    struct client *k = client_open(c, node);
+    client_sendf(k, "SYNOD STATUS FINDINGS");
+    struct bytes text = client_reply(k, &reply);
+    return memmem(text.data, text.size, words, strlen(words));
+}
+
+/* After its restart, the rolled-back node cannot show that a majority has gone on with it. */
+TEST(doctor_names_two_histories_of_which_neither_has_a_majority, CI)
+{
+    struct cluster c;
+    start(&c);
+    lose_restarts(&c);
+    cluster_run(&c, 500);
+    cluster_kill(&c, FORGETS);
+    cluster_start(&c, HOLDS);
+    c.member[FORGETS].may_exit = true;
+    for (int i = 0; i < 2; i++) cluster_start(&c, FORGETS), cluster_run(&c, 5000);
+    assert_int_equal(cluster_leader(&c, 0), UINT32_MAX);
+    assert_true(doctor_says(&c, FORGETS, "synod recover"));
+    assert_true(doctor_says(&c, LAGS, "writes-lost") || doctor_says(&c, HOLDS, "writes-lost"));
+    assert_int_equal(replica_on(&c, LAGS)->shard->keys, 3 + 3);
+    assert_int_equal(replica_on(&c, HOLDS)->shard->keys, 3 + ORDERS);
+    cluster_deinit(&c);
+}
+
 TEST(a_forked_replica_outlasts_a_restart_a_split_and_its_replacement, CI)
 {
     struct cluster c;
@@ -366,6 +499,120 @@ TEST(all_slots_are_served_although_a_split_was_lost, CI)
             client_check(client_open(&c, node), "DBSIZE", ":40\r\n");
         }
         client_check(client_open(&c, LAGS), "SYNOD GROUP SPLIT 1", ":4\r\n");
+        cluster_deinit(&c);
+    }
+}
+
+/* ---- a fourth node ---- */
+
+/* Loses `command` and the orders. LAGS and FORGETS then make `writes` writes. */
+static void lose_change(struct cluster *c, const char *command, uint32_t leader, int writes)
+{
+    SCOPED_BUF reply = {};
+    start(c);
+    cluster_join(c, SPARE, LAGS);
+    cluster_run(c, 3000);
+    if (strstr(command, "SPLIT")) client_check(client_open(c, LAGS), "SYNOD SET moves-max 0", OK);
+    write_all(c, FORGETS, "SET old", "v", 3);
+    cluster_run(c, 1000);
+    cluster_kill(c, LAGS);
+    cluster_run(c, 2000);
+    cluster_copy_disk(c, FORGETS);
+    struct client *k = client_open(c, FORGETS);
+    client_sendf(k, "%s", command);
+    assert_int_not_equal(client_reply(k, &reply).data[0], '-');
+    cluster_run(c, 5000);
+    write_all(c, FORGETS, "SET order", "v", ORDERS);
+    cluster_run(c, 500);
+    cluster_kill(c, FORGETS), cluster_kill(c, HOLDS), cluster_kill(c, SPARE);
+    cluster_restore_disk(c, FORGETS);
+    cluster_start(c, FORGETS), cluster_start(c, LAGS);
+    cluster_run(c, 3000);
+    for (int i = 0; cluster_leader(c, 0) != leader; i++) {
+        assert_true(i < 20);
+        group_hand_over(replica_on(c, FORGETS + LAGS - leader), (uint16_t)(leader + 1));
+        cluster_run(c, 100);
+    }
+    write_all(c, LAGS, "SET new", "v", writes);
+}
+
+static void expect_writes(struct cluster *c, uint32_t node, int writes)
+{
+    char size[16];
+    (void)snprintf(size, sizeof size, ":%d\r\n", 3 + writes);
+    write_all(c, node, "SET new", "w", writes);
+    client_check(client_open(c, node), "DBSIZE", size);
+}
+
+/* HOLDS returns after SPARE, with it, or once the two have served as a majority of their own. */
+TEST(the_majority_keeps_its_replicas_although_the_lost_history_has_moved_one, CI)
+{
+    enum { AFTER, TOGETHER, APART, WAYS };
+    for (uint32_t round = 0; round < 4 * WAYS; round++) {
+        struct cluster c;
+        uint32_t way = round / 4;
+        int writes = round & 1 ? 3 * ORDERS : 1;
+        lose_change(&c, "SYNOD GROUP MOVE 0 3 4", round & 2 ? LAGS : FORGETS, writes);
+        cluster_isolate(&c, FORGETS, way == APART), cluster_isolate(&c, LAGS, way == APART);
+        world_block(c.w, FORGETS, LAGS, false), world_block(c.w, LAGS, FORGETS, false);
+        cluster_start(&c, SPARE);
+        if (way != AFTER) cluster_start(&c, HOLDS);
+        cluster_run(&c, 5000);
+        if (way == APART) write_all(&c, HOLDS, "SET order", "w", ORDERS);
+        cluster_isolate(&c, FORGETS, false), cluster_isolate(&c, LAGS, false);
+        cluster_run(&c, 8000);
+        assert_true(group_is_forked(replica_on(&c, SPARE)));
+        assert_int_equal(replica_on(&c, SPARE)->shard->keys, 3 + ORDERS);
+        if (way == AFTER) cluster_start(&c, HOLDS);
+        cluster_run(&c, 4000);
+        expect_orders_kept(&c);
+        for (uint32_t node = 0; node <= SPARE; node++) {
+            expect_writes(&c, node, writes);
+            assert_true(paxos_config_member(&replica_on(&c, node)->row.config, LAGS + 1) >= 0);
+        }
+        cluster_deinit(&c);
+    }
+}
+
+/* The lost history serves first, so either one may continue. */
+TEST(both_histories_outlast_a_lost_move_and_a_restart_of_all_nodes, CI)
+{
+    for (uint32_t round = 0; round < 8; round++) {
+        struct cluster c;
+        int writes = round & 1 ? 3 * ORDERS : 1, old_copies = 0, new_copies = 0, forked = 0;
+        lose_change(&c, "SYNOD GROUP MOVE 0 3 4", round & 2 ? LAGS : FORGETS, writes);
+        cluster_run(&c, 500);
+        cluster_kill(&c, FORGETS), cluster_kill(&c, LAGS);
+        cluster_start(&c, HOLDS), cluster_start(&c, SPARE);
+        cluster_run(&c, round & 4 ? 3000 : 0);
+        cluster_start(&c, FORGETS), cluster_start(&c, LAGS);
+        cluster_run(&c, 10'000);
+        for (uint32_t node = 0; node <= SPARE; node++) {
+            const struct group *g = replica_on(&c, node);
+            old_copies += g->shard && g->shard->keys == 3 + ORDERS;
+            new_copies += g->shard && g->shard->keys == 3 + writes;
+            forked += group_is_forked(g);
+        }
+        assert_true(old_copies && new_copies && forked);
+        cluster_deinit(&c);
+    }
+}
+
+/* The transfers make the parent's row newer than in the lost map, and then the whole map. */
+TEST(a_lost_split_leaves_the_map_although_a_node_without_a_replica_brings_it, CI)
+{
+    for (int transfers = 0; transfers <= 6; transfers++) {
+        struct cluster c;
+        lose_change(&c, "SYNOD GROUP SPLIT 0", LAGS, ORDERS);
+        for (int i = 0; i < transfers; i++) lead_on(&c, 0, i % 2 ? LAGS : FORGETS);
+        for (uint32_t node = SPARE;; node = HOLDS) {
+            cluster_start(&c, node);
+            cluster_run(&c, 5000);
+            expect_writes(&c, node, ORDERS), expect_writes(&c, LAGS, ORDERS);
+            const struct group *child = group_find(c.member[node].node, 1);
+            assert_int_not_equal(child->row.state, RING_GROUP_SERVING);
+            if (node == HOLDS) break;
+        }
         cluster_deinit(&c);
     }
 }

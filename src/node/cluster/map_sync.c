@@ -304,7 +304,7 @@ void ring_on_request(struct peer *p, struct bytes payload)
 void ring_on_rows(struct peer *p, struct bytes payload)
 {
     struct node *n = p->node;
-    struct ring_row row;
+    struct ring_row row = {.type = RING_ROW_SETTINGS};
     for (int apply = 0; apply < 2; apply++) {
         struct reader r = reader_of(payload);
         while (reader_remaining(&r)) {
@@ -319,6 +319,7 @@ void ring_on_rows(struct peer *p, struct bytes payload)
             if (apply) ring_apply_row(n, &row);
         }
     }
+    if (row.type != RING_ROW_SETTINGS) return; /* no reply, but a single row (map_renewal.c) */
     n->cluster.map.awaited_until = 0;
     if (p->map_is_fetched || !p->out_ready) return;
     p->map_is_fetched = true;

@@ -6,6 +6,7 @@
  * state of its own, so a new leader continues where the previous one stopped. */
 #include "node/cluster/cluster.h"
 #include "node/core/hosts.h"
+#include "node/groups/forks.h"
 #include "node/groups/groups.h"
 #include "base/assert.h"
 #include "base/mem.h"
@@ -363,6 +364,17 @@ static bool supersede_map_config(struct group *g)
     return lost;
 }
 
+/* A later configuration in the map means that this leader is deposed, or that the group has lost
+ * it. In the latter case, empty entries bring the log to its position, and so prove the loss to all
+ * replicas (fork_refutes_row). Returns true until the map is corrected. */
+static bool awaits_map_correction(struct group *g)
+{
+    if (!fork_lacks_row(g)) return false;
+    if (g->shard->next <= g->row.config_position && group_propose_mark(g))
+        g->reconcile.next_at = g->node->now;
+    return true;
+}
+
 /* ---- exclusive entries: split, seal and merge ---- */
 
 /* The memtable is flushed before the entry is proposed, so that the flush after the entry, for
@@ -544,7 +556,7 @@ void reconcile(struct group *g)
         report_config(g);
     if (g->shard->sealed)
         merge_reconcile(g);
-    else if (supersede_map_config(g))
+    else if (supersede_map_config(g) || awaits_map_correction(g))
         return;
     else if (g->row.target_count)
         reconcile_members(g);

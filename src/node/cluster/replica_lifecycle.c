@@ -9,7 +9,7 @@
  * merged away, and no replica of it is created from then on. Its tombstone is then erased, so a
  * disk keeps one tombstone per position. */
 #include "node/cluster/cluster.h"
-#include "node/replica/fork.h"
+#include "node/groups/forks.h"
 #include "node/replica/log_hooks.h"
 #include "node/cluster/restored.h"
 #include "base/assert.h"
@@ -22,6 +22,8 @@
 
 #define CREATE_EVERY (250 * MS)
 #define FORGET_EVERY (500 * MS)
+/* Election timeouts for which a replica waits for a leader that contradicts its removal. */
+#define REMOVAL_WAIT_TIMEOUTS 8
 
 /* ---- startup ---- */
 
@@ -454,17 +456,41 @@ static bool is_merge_pending(struct group *g)
     return false;
 }
 
+static bool has_leader_behind_row(struct group *g)
+{
+    uint16_t leader = group_leader_node(g);
+    const struct group_peer *gp = group_peer(g, leader);
+    return g->leading || (gp && gp->leads && gp->applied < g->row.config_position &&
+                          node_is_reachable(g->node, leader));
+}
+
+/* Returns true if the row that omits this replica may belong to a history that the group has lost.
+ * A deposed leader soon steps down, and any other one replaces such a row (map_renewal.c). */
+static bool doubts_removal(struct group *g)
+{
+    struct node *n = g->node;
+    uint64_t *until = &g->lifecycle.doubts_removal_until;
+    if (!fork_lacks_row(g)) return false;
+    if (fork_refutes_row(g)) return true;
+    if (!*until || has_leader_behind_row(g))
+        *until = n->now + REMOVAL_WAIT_TIMEOUTS *
+                              (n->config.timing.election_ms * MS + paxos_quorum_rtt(g->px, n->now));
+    group_schedule_tick(g, n->now + CREATE_EVERY);
+    return n->now < *until;
+}
+
 /* Returns true if the group has removed this replica. The map follows the group's own log and may
  * lag, so it counts only if it is not behind this replica. */
 static bool is_removed(struct group *g)
 {
     if (ring_is_merged_away(&g->row)) return !is_merge_pending(g);
-    if (g->row.state != RING_GROUP_SERVING ||
-        ring_config_is_newer(&g->config, g->config_id.position, &g->row))
-        return false;
+    bool is_omitted = g->row.state == RING_GROUP_SERVING &&
+                      !ring_config_is_newer(&g->config, g->config_id.position, &g->row);
     for (int i = 0; i < g->row.config.count; i++)
-        if (g->row.config.member[i].replica == g->replica) return false;
-    return true;
+        is_omitted &= g->row.config.member[i].replica != g->replica;
+    if (is_omitted && doubts_removal(g)) return false;
+    g->lifecycle.doubts_removal_until = 0;
+    return is_omitted;
 }
 
 /* ---- groups whose position has passed to another group ---- */

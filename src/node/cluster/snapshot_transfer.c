@@ -777,6 +777,8 @@ void transfer_on_begin(struct peer *p, struct bytes payload)
         return;
     }
     if (group_is_forked(g) || fork_overlaps(n, r.slot_lo, r.slot_hi)) return;
+    /* A group's first slot never changes, so two histories have given out its id (forks.h). */
+    if (g->shard && r.slot_lo != g->slot_lo) return;
     /* The sender is a member that an unsafe recovery has given up. */
     if (g->shard && g->shard->recovered_ms > r.recovered_ms && r.applied > paxos_chosen(g->px))
         return;

@@ -6,6 +6,7 @@
 #include "node/cluster/cluster.h"
 #include "node/cluster/zones.h"
 #include "node/core/rtt.h"
+#include "node/replica/fork.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -64,6 +65,13 @@ static bool check_membership(struct node *n, struct stop_verdict *v)
     return true;
 }
 
+/* A member that its leader ignores does not know that. */
+static bool check_followers(struct group *g, struct stop_verdict *v)
+{
+    uint16_t shunned = group_shunned_member(g);
+    return !shunned || fail(v, "node %u has another history of group %u", shunned, g->id);
+}
+
 static bool check_replica(struct group *g, struct stop_verdict *v)
 {
     struct node *n = g->node;
@@ -74,7 +82,7 @@ static bool check_replica(struct group *g, struct stop_verdict *v)
     if (g->broken || g->rebuild.suspect != REPLICA_HEALTHY)
         return fail(v, "node %u must rebuild its replica of group %u", self, g->id);
     if (!leader) return fail(v, "group %u has no leader", g->id);
-    if (leader == self) return true;
+    if (leader == self) return check_followers(g, v);
     const struct group_peer *gp = group_peer(g, leader);
     if (!gp || !gp->leads || !has_recent_report(n, leader))
         return fail(v, "node %u has no recent report from the leader of group %u", self, g->id);

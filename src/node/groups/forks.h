@@ -11,5 +11,10 @@
 [[nodiscard]] bool fork_excludes_node(const struct group *g);
 /* Halts the replicas that a lost split has created, if the map has another group under their id. */
 void fork_halt_namesakes(struct node *n);
+/* Returns true if the group's row has a configuration that the local replica's log lacks. Either
+ * the replica is behind, or the row belongs to another history. */
+[[nodiscard]] bool fork_lacks_row(const struct group *g);
+/* Returns true in the latter case, which is proved once the replica has chosen that position. */
+[[nodiscard]] bool fork_refutes_row(const struct group *g);
 
 #endif

@@ -33,6 +33,7 @@ void fork_on_halted(struct group *g)
                    "group %u: this node has applied writes that the other replicas have lost, so "
                    "its replica stops and keeps its data; run `synod doctor`",
                    g->id);
+    n->hooks.replica->slots_changed(n); /* the replica's splits no longer count for routing */
     node_send_state_now(n);
 }
 

@@ -18,6 +18,9 @@
  * this node knows. Such a member counts as unreachable and as gone, although its node runs. */
 [[nodiscard]] bool group_member_is_forked(const struct group *g, uint16_t node);
 [[nodiscard]] bool group_has_forked_member(const struct group *g);
+/* Returns the node of a reachable member whose history differs from the local replica's, although
+ * neither has halted. Returns 0 if there is none. */
+[[nodiscard]] uint16_t group_shunned_member(const struct group *g);
 
 /* Handles PAXOS_FX_FORKED. */
 void fork_on_halted(struct group *g);

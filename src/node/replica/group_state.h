@@ -26,6 +26,7 @@ struct group_lifecycle {
     struct group *merged_into;
     uint64_t merged_at;
     uint64_t merge_seen_at; /* when this replica found that the map shows it as merged; 0: never */
+    uint64_t doubts_removal_until; /* 0 unless the cluster map omits the replica */
 };
 
 /* Whether the local replica's data is unreliable and must be replaced from a peer (rebuild.c). */

@@ -235,6 +235,15 @@ bool group_has_forked_member(const struct group *g)
     return false;
 }
 
+uint16_t group_shunned_member(const struct group *g)
+{
+    for (int i = 0; g->px && !g->broken && i < g->config.count; i++) {
+        const struct paxos_member *m = &g->config.member[i];
+        if (paxos_shuns(g->px, m->replica) && group_member_is_reachable(g, m->node)) return m->node;
+    }
+    return 0;
+}
+
 bool group_member_is_reachable(const struct group *g, uint16_t node)
 {
     return (node == g->node->identity.node || node_is_reachable(g->node, node)) &&

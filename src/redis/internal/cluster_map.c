@@ -553,11 +553,14 @@ static void map_renew(struct view *v, const struct cmd_args *a, struct reply *ou
     int64_t epoch;
     if (!map_change_begin(&c, v, out) || !arg_i64(&c, a, 3, &epoch)) return;
     if (epoch < 0) return reply_error(out, ERR_SYNTAX);
-    for (uint32_t i = 4; i < a->count; i++)
+    for (uint32_t i = 4; i < a->count; i++) {
         if (!ring_row_decode(a->v[i], &row) ||
             (row.type != RING_ROW_USERS && row.type != RING_ROW_PARAMETERS &&
              row.type != RING_ROW_GROUP))
             return reply_error(out, ERR_BAD_ROW);
+        if (row.type == RING_ROW_GROUP && !row.group.epoch && (uint64_t)epoch < c.settings.epoch)
+            return reply_error(out, "ERR the correction is for an outdated cluster map");
+    }
     if (!map_visit(v, &(struct map_visitor){.node = collect_node, .ctx = &nodes})) return;
     c.settings.epoch = u64_max(c.settings.epoch, (uint64_t)epoch);
     for (uint32_t i = 4; i < a->count; i++) {

@@ -33,8 +33,9 @@
       "Start the other nodes, because a new cluster waits for its initial nodes. The node's log " \
       "names any other cause.") \
     X(ROLLED_BACK, TOLERANCE, OWN, \
-      "Bring back the other nodes. This node then rejoins by itself, and copies their data " \
-      "(docs/how-to/recover.md).") \
+      "Bring back the other nodes. This node then rejoins by itself, and copies their data. If " \
+      "they run and a group still has no leader, run `synod doctor` there, because only " \
+      "`synod recover` ends a fork (docs/how-to/rescue.md#rescue-lost-writes).") \
     X(WRITES_LOST, TOLERANCE, OWN, \
       "If a group has no leader, use `synod recover`. Otherwise stop the node, move its data " \
       "directory away and keep it, and start the node with an empty one. Then export the lost " \

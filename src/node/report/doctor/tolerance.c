@@ -270,16 +270,31 @@ static void check_own_replicas(struct diagnosis *d)
                    "%u replicas are damaged or incomplete, and are being rebuilt", count);
 }
 
+/* Neither replica halts as long as no history has a majority. */
+static void check_undecided_forks(struct diagnosis *d)
+{
+    for (uint32_t i = 0; i < d->node->group_count; i++) {
+        const struct group *g = d->node->group[i];
+        uint16_t other = group_shunned_member(g);
+        if (!other || availability_serving_node(g)) continue;
+        doctor_add(d, FINDING_WRITES_LOST, SEVERITY_CRITICAL, d->self,
+                   "a disk has lost writes, so this node and node %u have different histories of "
+                   "group %u, and neither has a majority",
+                   other, g->id);
+        return;
+    }
+}
+
 static void check_forks(struct diagnosis *d)
 {
     uint32_t count = 0;
     const struct group *last = NULL;
     for (uint32_t i = 0; i < d->node->group_count; i++)
         if (group_is_forked(d->node->group[i])) count++, last = d->node->group[i];
-    if (!last) return;
+    if (!last) return check_undecided_forks(d);
     doctor_add(d, FINDING_WRITES_LOST, SEVERITY_CRITICAL, d->self,
-               "the node has acknowledged writes that the cluster has lost, so it has stopped its "
-               "replicas of %u %s",
+               "the node has log entries that the cluster has lost, which may include acknowledged "
+               "writes, so it has stopped its replicas of %u %s",
                count, count == 1 ? "group" : "groups");
     doctor_detail(d, "group %u has the slots %u-%u", last->id, last->slot_lo, last->slot_hi - 1u);
 }
