@@ -2,7 +2,7 @@
 
 /* Matches `c` against the [class] whose '[' is at *p, and advances *p to the last byte of the
  * class. As in Redis, ']' ends the class, a range may be reversed, and an escaped byte is only
- * itself. */
+ * itself. A range compares unsigned bytes, which Redis does only where char is unsigned. */
 static bool glob_class(struct bytes pat, size_t *p, uint8_t c, bool nocase)
 {
     size_t i = *p + 1;
@@ -51,7 +51,9 @@ enum glob_result glob_run(struct glob *g, struct bytes pattern, struct bytes tex
         if (more && pattern.data[first] == '*') {
             s.star_end = ++s.pattern_at;
             s.star_text = s.text_at;
-            if (s.pattern_at == pattern.size) result = GLOB_MATCH;
+            /* As in Redis, several stars do not match the empty text. */
+            if (s.pattern_at == pattern.size)
+                result = text.size || pattern.size == 1 ? GLOB_MATCH : GLOB_MISMATCH;
         } else if (s.text_at == text.size) {
             result = more ? GLOB_MISMATCH : GLOB_MATCH;
         } else if (more && glob_element(pattern, &last, text.data[s.text_at], nocase)) {
