@@ -128,6 +128,13 @@ static bool is_unknown(const char *rule)
     return !command_named(name) && !has_first_arg(rule);
 }
 
+/* user_apply accepts any name with a module's prefix, because stored users may have such rules. */
+static bool is_misspelled_denial(const char *rule)
+{
+    return rule[0] == '-' && !command_named(rule + 1) && is_unsupported(rule) &&
+           unsupported_may_be_misspelled(rule + 1);
+}
+
 bool user_next_unknown_rule(struct bytes *rules, struct bytes *word)
 {
     while (user_next_word(rules, word)) {
@@ -136,7 +143,7 @@ bool user_next_unknown_rule(struct bytes *rules, struct bytes *word)
         rule.size -= word->data[word->size - 1] == ')';
         if (!rule.size || rule.size >= sizeof text || !strchr("+-", rule.data[0])) continue;
         for (size_t i = 0; i < rule.size; i++) text[i] = (char)tolower(rule.data[i]);
-        if (is_unknown(text)) return true;
+        if (is_unknown(text) || is_misspelled_denial(text)) return true;
     }
     return false;
 }

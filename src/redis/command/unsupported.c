@@ -32,6 +32,13 @@ static const struct {
     {"this diagnostic command is not supported by synod", "pfselftest"},
 };
 
+/* The commands that synod lacks, of the modules of which it has others. */
+static const char lacking_in_modules[] =
+    "ft._aliasaddifnx ft._aliasdelifx ft._alterifnx ft._createifnx ft._dropifx ft._dropindexifx "
+    "ft._debug ft.add ft.addhash ft.aliaslist ft.debug ft.del ft.dictadd ft.dictdel ft.dictdump "
+    "ft.explain ft.explaincli ft.get ft.mget ft.profile ft.safeadd ft.spellcheck ft.sugadd "
+    "ft.sugdel ft.sugget ft.suglen ft.synadd ft.syndump ft.synupdate json.debug|help";
+
 static bool matches_any(const char *patterns, struct bytes name)
 {
     for (const char *at = patterns; *at;) {
@@ -47,6 +54,18 @@ const char *unsupported_reason(const char *full_name)
     for (size_t i = 0; i < COUNT_OF(families); i++)
         if (matches_any(families[i].names, bytes_str(full_name))) return families[i].reason;
     return NULL;
+}
+
+bool unsupported_may_be_misspelled(const char *full_name)
+{
+    char name[COMMAND_NAME_MAX];
+    const char *dot = strchr(full_name, '.');
+    if (!dot || matches_any(lacking_in_modules, bytes_str(full_name))) return false;
+    for (size_t i = 0; i < command_rows(); i++) {
+        command_full_name(command_at(i), name);
+        if (strncmp(name, full_name, (size_t)(dot + 1 - full_name)) == 0) return true;
+    }
+    return false;
 }
 
 const char *unsupported_request_reason(const struct cmd_args *a)

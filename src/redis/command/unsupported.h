@@ -14,6 +14,9 @@
  * to have it. `full_name` is in lower case, such as "json.set" or "module|load". Call it only for a
  * name that the command table does not have. */
 const char *unsupported_reason(const char *full_name);
+/* Returns true if the name only has the prefix of a module whose other commands synod has, as
+ * "ft.dropindx" does. It may then be a misspelling of one of those. */
+bool unsupported_may_be_misspelled(const char *full_name);
 /* Like unsupported_reason, for a request whose command or subcommand is unknown. */
 const char *unsupported_request_reason(const struct cmd_args *a);
 /* Returns true if `name`, without the @, is the ACL category of an unsupported data type. */
