@@ -20,10 +20,13 @@ struct suffix {
 
 /* Sorted by falling factor, with the preferred spelling first, as quantity_format needs. */
 static const struct suffix size_suffixes[] = {
-    {"tb", TIB},  {"t", TIB}, {"tib", TIB}, {"gb", GIB}, {"g", GIB},   {"gib", GIB}, {"mb", MIB},
-    {"mib", MIB}, {"m", MIB}, {"kb", KIB},  {"k", KIB},  {"kib", KIB}, {"b", 1},     {0}};
+    {"tb", TIB}, {"t", TIB},   {"ti", TIB}, {"tib", TIB}, {"gb", GIB}, {"g", GIB},
+    {"gi", GIB}, {"gib", GIB}, {"mb", MIB}, {"m", MIB},   {"mi", MIB}, {"mib", MIB},
+    {"kb", KIB}, {"k", KIB},   {"ki", KIB}, {"kib", KIB}, {"b", 1},    {0}};
 static const struct suffix duration_suffixes[] = {
     {"d", 24 * HOUR}, {"h", HOUR}, {"m", MINUTE}, {"min", MINUTE}, {"s", SECOND}, {"ms", 1}, {0}};
+static const struct suffix long_suffixes[] = {{"d", 24 * HOUR}, {"h", HOUR}, {"min", MINUTE},
+                                              {"s", SECOND},    {"ms", 1},   {0}};
 static const struct suffix no_suffixes[] = {{0}};
 
 struct dimension {
@@ -36,6 +39,8 @@ static const struct dimension sizes = {size_suffixes, "a size such as 512mb or 2
                                        "b, kb, mb, gb or tb"};
 static const struct dimension durations = {duration_suffixes, "a duration such as 250ms, 30s or 5m",
                                            "ms, s, m, h or d"};
+static const struct dimension long_durations = {long_suffixes, "a duration such as 12h or 30d",
+                                                "s, min, h or d"};
 
 static const struct unit {
     const struct dimension *dimension;
@@ -47,6 +52,8 @@ static const struct unit {
     [QUANTITY_MIB] = {&sizes, MIB, "MiB"},
     [QUANTITY_MILLISECONDS] = {&durations, 1, "milliseconds"},
     [QUANTITY_SECONDS] = {&durations, SECOND, "seconds"},
+    [QUANTITY_LONG_MILLISECONDS] = {&long_durations, 1, "milliseconds"},
+    [QUANTITY_LONG_SECONDS] = {&long_durations, SECOND, "seconds"},
 };
 
 const char *quantity_bare_unit(enum quantity_unit unit)
@@ -93,9 +100,13 @@ bool quantity_parse(const char *text, enum quantity_unit unit, uint64_t *out,
     if (*suffix == '.' && isdigit((unsigned char)suffix[1]))
         suffix = read_digits(suffix + 1, &d, true);
 
-    if (!*suffix && d.digits && u->dimension == &durations)
-        return FAIL("a duration needs a unit (use %s)", durations.suffix_list);
+    bool is_duration = u->dimension == &durations || u->dimension == &long_durations;
+    if (!*suffix && d.digits && is_duration)
+        return FAIL("a duration needs a unit (use %s)", u->dimension->suffix_list);
     uint64_t factor = suffix_factor(u, suffix);
+    if (is_duration && strcasecmp(suffix, "m") == 0 && (!factor || *suffix == 'M'))
+        return FAIL("'%s' could mean months or minutes (use min for minutes, and 30d for a month)",
+                    suffix);
     if (!factor) return FAIL("unknown unit '%.16s' (use %s)", suffix, u->dimension->suffix_list);
     if (d.overflow) return FAIL("the number has too many digits");
 

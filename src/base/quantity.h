@@ -1,7 +1,8 @@
 /* Parses and formats numbers with units, such as "2gb" and "250ms", for options and settings.
  *
- * Sizes use b, kb, mb, gb and tb, which are powers of 1024; k or kib, and so on, mean the same.
- * Durations use ms, s, m (or min), h and d. Case is ignored. The functions are pure. */
+ * Sizes use b, kb, mb, gb and tb, which are powers of 1024; k, ki or kib, and so on, mean the
+ * same. Durations use ms, s, m (or min), h and d. Case is ignored, but a duration in M is refused,
+ * because systemd means months by it. The functions are pure. */
 #ifndef SYNOD_BASE_QUANTITY_H
 #define SYNOD_BASE_QUANTITY_H
 
@@ -17,6 +18,10 @@ enum quantity_unit {
     QUANTITY_MIB,
     QUANTITY_MILLISECONDS,
     QUANTITY_SECONDS,
+    /* Durations that may well be months, such as a retention. They refuse m too, because backup
+     * tools mean months by it. */
+    QUANTITY_LONG_MILLISECONDS,
+    QUANTITY_LONG_SECONDS,
 };
 
 #define QUANTITY_TEXT_SIZE  32

@@ -80,7 +80,7 @@ static int parse(struct link *l, struct link_options *o, int argc, char **argv)
         {"db", OPTION_NUMBER, &l->db, 0, 63, .value = "N",
          .help = "The database, on both sides. Default: 0."},
         {"trim-after", OPTION_NUMBER, &l->trim_after_ms, 1000, 1ull << 40, .value = "DURATION",
-         .unit = QUANTITY_MILLISECONDS,
+         .unit = QUANTITY_LONG_MILLISECONDS,
          .help = "Remove entries from the source once the destination has had them for this long. "
                  "A feed keeps those that another registered reader lacks. Default: never."},
         {"delay", OPTION_NUMBER, &l->delay_ms, 0, 86400000, .value = "DURATION",

@@ -6,7 +6,7 @@
 const struct setting erasure_settings[] = {
     [SETTING_DELETED_DATA_AGE_S] =
         {"deleted-data-max-age-seconds", SETTING_INTEGER, "2592000", 0, INT32_MAX,
-         .unit_us = SETTING_SECONDS,
+         .unit_us = SETTING_SECONDS, .is_long = true,
          .help = "The time after which deleted data must be gone from the disks of all nodes. They "
                  "rewrite their data after three quarters of it. With 0, only `synod erase` and "
                  "BGREWRITEAOF start that work."},

@@ -180,8 +180,10 @@ static bool parse_integer(const struct setting *s, struct bytes text, int64_t *n
     if (!s->unit_us) return FAIL("argument couldn't be parsed into an integer");
     if (text.size && text.size < sizeof copy && !memchr(text.data, 0, text.size))
         memcpy(copy, text.data, text.size);
-    if (!quantity_parse(copy, QUANTITY_MILLISECONDS, &ms, error) ||
-        __builtin_mul_overflow(ms, 1000, &us))
+    bool parses = quantity_parse(
+        copy, s->is_long ? QUANTITY_LONG_MILLISECONDS : QUANTITY_MILLISECONDS, &ms, error);
+    if (!parses && bytes_glob(BYTES("*[0-9]m"), text, true)) return FAIL("%s", error);
+    if (!parses || __builtin_mul_overflow(ms, 1000, &us))
         return FAIL(
             "argument couldn't be parsed into an integer, or a duration such as 90s or 24h");
     *number = us / s->unit_us;

@@ -83,6 +83,7 @@ struct setting {
     const char *const *choices; /* ends with NULL */
     const char *alias;          /* another name, or NULL */
     uint32_t unit_us;           /* for a duration, which may also be written as 24h; otherwise 0 */
+    bool is_long;               /* the duration may be months (QUANTITY_LONG_MILLISECONDS) */
     bool capped;                /* a number above `max` is lowered to it instead of refused */
     bool has_auto;              /* a number may also be `auto`, which is SETTING_AUTO */
     bool has_unlimited;         /* a number may also be -1, which lifts a limit altogether */

@@ -65,7 +65,7 @@ static int cmd_backup(int argc, char **argv)
         {"keep", OPTION_NUMBER, &q.keep, 1, CATALOG_FULLS_MAX, .value = "N",
          .help = "Keep the newest N full backups. Default: none."},
         {"keep-for", OPTION_NUMBER, &q.keep_for_s, 1, UINT32_MAX, .value = "DURATION",
-         .unit = QUANTITY_SECONDS,
+         .unit = QUANTITY_LONG_SECONDS,
          .help = "Keep every restore point within this time before the newest one. "
                  "Default: none."},
         {"dry-run", OPTION_FLAG, &q.dry_run, .help = "Only show what would be deleted."},

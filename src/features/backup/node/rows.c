@@ -33,7 +33,7 @@ const struct setting backup_settings[] = {
                  "With 0, each object is checked only once, after its upload."},
     [SETTING_BACKUP_FULL_INTERVAL_S] =
         {"backup-full-interval-seconds", SETTING_INTEGER, "86400", 0, INT32_MAX,
-         .unit_us = SETTING_SECONDS,
+         .unit_us = SETTING_SECONDS, .is_long = true,
          .help =
              "The time between the starts of two full backups; 0 means only on request and "
              "after a gap. A large database with few changes waits for up to 30 times as long."},
@@ -47,7 +47,7 @@ const struct setting backup_settings[] = {
          .help = "The time between two uploads of the log to the backup target."},
     [SETTING_BACKUP_RETENTION_S] =
         {"backup-retention-seconds", SETTING_INTEGER, "604800", 0, INT32_MAX,
-         .unit_us = SETTING_SECONDS, .bound = SETTING_AT_LEAST_OWN_OR_ZERO,
+         .unit_us = SETTING_SECONDS, .is_long = true, .bound = SETTING_AT_LEAST_OWN_OR_ZERO,
          .help = "The time before the newest restore point for which restore points are kept; 0 "
                  "keeps all."},
 };
