@@ -5,6 +5,7 @@
 #include "base/assert.h"
 #include "base/buf.h"
 #include "base/mem.h"
+#include "base/input.h"
 #include "cli/clock.h"
 #include "cli/options.h"
 #include "cli/terminal.h"
@@ -300,15 +301,12 @@ struct client *client_connect_as(const char *address, const struct client_login 
 /* Returns NULL, or the reason for the failure. */
 static const char *read_token(const char *path, char token[TOKEN_SIZE])
 {
-    FILE *f = fopen(path, "re");
-    if (!f) return strerror(errno);
-    size_t size = fread(token, 1, TOKEN_SIZE, f);
-    const char *why = ferror(f) ? strerror(errno) : size == TOKEN_SIZE ? "it is too long" : NULL;
-    fclose(f);
-    if (why) return why;
-    while (size && isspace((unsigned char)token[size - 1])) size--;
-    token[size] = 0;
-    return size ? NULL : "it is empty";
+    SCOPED_BUF text = {0};
+    int result = input_read(path, TOKEN_SIZE - 1, &text);
+    if (result) return input_error(result);
+    while (text.size && isspace(text.data[text.size - 1])) text.size--;
+    snprintf(token, TOKEN_SIZE, "%.*s", (int)text.size, (const char *)text.data);
+    return text.size ? NULL : "it is empty";
 }
 
 struct client *client_connect(const char *address, uint32_t timeout_ms, char *error,
@@ -322,12 +320,17 @@ struct client *client_connect(const char *address, uint32_t timeout_ms, char *er
         snprintf(error, error_size, "cannot read the file that SYNOD_TOKEN_FILE names: %s", why);
         return NULL;
     }
-    const struct client_login login = {.user = client_variable("SYNOD_USER"),
-                                       .password = file ? token : client_variable("SYNOD_PASSWORD"),
-                                       .password_advice = file ? "check SYNOD_TOKEN_FILE" : NULL,
-                                       .tls = client_variable("SYNOD_CACERT") != NULL,
-                                       .cacert = client_variable("SYNOD_CACERT"),
-                                       .cert = client_variable("SYNOD_CERT")};
+    const char *password = file ? token : client_variable("SYNOD_PASSWORD");
+    bool has_blank = password && isspace((unsigned char)password[strlen(password) - 1]);
+    const struct client_login login = {
+        .user = client_variable("SYNOD_USER"),
+        .password = password,
+        .password_advice = file        ? "check SYNOD_TOKEN_FILE"
+                           : has_blank ? "check SYNOD_PASSWORD, which ends with a blank"
+                                       : NULL,
+        .tls = client_variable("SYNOD_CACERT") != NULL,
+        .cacert = client_variable("SYNOD_CACERT"),
+        .cert = client_variable("SYNOD_CERT")};
     return client_connect_as(address, &login, timeout_ms, error, error_size);
 }
 

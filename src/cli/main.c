@@ -2,6 +2,7 @@
 #include "cli/commands.h"
 #include "base/array.h"
 #include "base/assert.h"
+#include "base/input.h"
 #include "cli/completion.h"
 #include "cli/options.h"
 #include "cli/server/command_line.h"
@@ -183,6 +184,10 @@ int main(int argc, char **argv)
     if (strcmp(name, "lock") != 0) umask(S_IRWXG | S_IRWXO);
     signal(SIGPIPE, SIG_IGN); /* Report a closed connection as EPIPE instead of dying. */
 
+    /* Applications may have the same password with its final newline, so a node needs both. */
+    input_trim_variables("SYNOD_*", "SYNOD_REQUIREPASS");
+    input_trim_variables("*_SYNOD_S3_*", ""); /* with the prefix of an S3 profile */
+    input_trim_variables("*AWS_*", "");
     if (strcmp(name, "server") == 0) argv = command_line_hide_secrets(argc, argv);
     int status = run(name, argc - 1, argv + 1);
     /* A node's output is its log. A line that was lost long ago does not make its shutdown fail. */

@@ -2,6 +2,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/input.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -73,6 +74,7 @@ int secret_file_read(const char *path, struct secret_text *text, uint32_t *mode)
     int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
     int failed = fd < 0 || fstat(fd, &st) != 0 ? -errno : 0;
     if (!failed) failed = read_all(fd, monotonic_ms() + TIMEOUT_MS, NULL, text);
+    if (!failed) failed = input_clean(text->data, &text->size);
     if (fd >= 0) close(fd);
     if (mode) *mode = st.st_mode;
     return failed;
@@ -86,7 +88,7 @@ static bool read_key_file(const char *path, struct secret_text *text, char *erro
     int failed = secret_file_read(path, text, &mode);
     if (failed)
         return FAIL("cannot read the encryption key file %s: %s; check --encryption-key-file", path,
-                    strerror(-failed));
+                    input_error(failed));
     if (mode & (S_IWGRP | S_IROTH | S_IWOTH))
         return FAIL("other users can access the encryption key file %s (mode %04o); restrict it "
                     "with chmod o-rwx",
@@ -159,7 +161,8 @@ bool secret_command_run(const struct secret_command *c, struct secret_text *text
         return FAIL("%s %s %d; run it by hand to find the cause", c->name,
                     WIFEXITED(status) ? "exited with status" : "was killed by signal",
                     WIFEXITED(status) ? WEXITSTATUS(status) : WTERMSIG(status));
-    return true;
+    return !input_clean(text->data, &text->size) ||
+           FAIL("%s printed UTF-16 or binary data; make it print UTF-8", c->name);
 }
 
 /* Both calls are needed. The kernel ignores the limit if core_pattern names a program, and resets

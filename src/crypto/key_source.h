@@ -22,7 +22,7 @@ struct secret_command {
 };
 
 /* Appends the file to *text, and stores its permissions unless `mode` is NULL. Returns 0 or a
- * negative errno. */
+ * negative errno. This function and the next one apply input_clean (base/input.h). */
 int secret_file_read(const char *path, struct secret_text *text, uint32_t *mode);
 /* Appends the command's standard output to *text. Returns false with a message if the command
  * fails, takes too long or prints too much. */

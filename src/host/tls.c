@@ -1,6 +1,7 @@
 #include "host/tls.h"
 #include "base/assert.h"
 #include "base/hash.h"
+#include "base/input.h"
 #include "base/mem.h"
 
 #include <openssl/err.h>
@@ -8,6 +9,8 @@
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
 #include <pthread.h>
+#include <errno.h>
+#include <sys/stat.h>
 
 #define RECORD_MAX (16u << 10)
 
@@ -215,6 +218,15 @@ static const char *set_protocol_options(SSL_CTX *ctx, const struct host_tls *o)
                                                                               : NULL;
 }
 
+/* OpenSSL reads the files itself, and its errors do not name a wrong encoding. */
+static bool is_not_text(const char *path)
+{
+    SCOPED_BUF text = {0};
+    struct stat st;
+    return stat(path, &st) == 0 && S_ISREG(st.st_mode) &&
+           input_read(path, 1 << 20, &text) == -EILSEQ;
+}
+
 struct tls_context *tls_context_new(const struct host_tls *o, char *error, size_t error_size)
 {
     static const int verify[] = {[HOST_CERTS_NO] = SSL_VERIFY_NONE,
@@ -225,6 +237,7 @@ struct tls_context *tls_context_new(const struct host_tls *o, char *error, size_
     const char *file = ctx ? set_protocol_options(ctx, o) : "OpenSSL";
     if (!file) file = load_files(ctx, o);
     const char *reason = file ? take_error() : cert_problem(SSL_CTX_get0_certificate(ctx), o);
+    if (file && is_not_text(file)) reason = input_error(-EILSEQ);
     if (reason) {
         snprintf(error, error_size, "TLS: cannot use %s: %s", file ? file : o->cert_file, reason);
         SSL_CTX_free(ctx);

@@ -2,6 +2,7 @@
 
 #include "object_store/s3_protocol.h"
 #include "base/mem.h"
+#include "base/input.h"
 #include "crypto/aead.h"
 #include "crypto/key_source.h"
 
@@ -178,7 +179,7 @@ static enum http_outcome assume_role(const struct s3_credentials *c, struct http
     if (!failed && text->size)
         return exchange_token(c, http, bytes_of(text->data, text->size), g, error);
     object_fail(error, "cannot read the web identity token: %s; check AWS_WEB_IDENTITY_TOKEN_FILE",
-                failed ? strerror(-failed) : "the file is empty");
+                failed ? input_error(failed) : "the file is empty");
     return HTTP_TRANSIENT;
 }
 

@@ -2,6 +2,7 @@
 #include "ext/transfer/migrate/source.h"
 
 #include "base/hash.h"
+#include "base/input.h"
 #include "cli/terminal.h"
 
 #include <ctype.h>
@@ -128,17 +129,16 @@ static bool parse_url(struct source *s, char *url, char error[SOURCE_ERROR_MAX])
 bool source_read_password(const char *path, char out[SOURCE_SECRET_MAX],
                           char error[SOURCE_ERROR_MAX])
 {
-    FILE *f = fopen(path, "re");
-    if (!f)
-        return source_fail(error, "cannot read the password file %s: %s", path, strerror(errno));
-    size_t size = fread(out, 1, SOURCE_SECRET_MAX, f);
-    (void)fclose(f);
-    bool fits = size < SOURCE_SECRET_MAX;
-    while (size && (out[size - 1] == '\n' || out[size - 1] == '\r')) size--;
-    if (!size || !fits)
+    SCOPED_BUF text = {0};
+    int result = input_read(path, SOURCE_SECRET_MAX - 1, &text);
+    if (result && result != -EFBIG)
+        return source_fail(error, "cannot read the password file %s: %s", path,
+                           input_error(result));
+    struct bytes password = input_trim(buf_bytes(&text));
+    if (!password.size)
         return source_fail(error, "the password file %s must contain 1 to %d bytes", path,
                            SOURCE_SECRET_MAX - 1);
-    out[size] = 0;
+    source_copy_text(out, SOURCE_SECRET_MAX, password);
     return true;
 }
 

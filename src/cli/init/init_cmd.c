@@ -5,6 +5,7 @@
 #include "cli/commands.h"
 #include "base/array.h"
 #include "base/mem.h"
+#include "base/input.h"
 #include "cli/client.h"
 #include "cli/init/authority.h"
 #include "cli/server/host_file.h"
@@ -233,13 +234,13 @@ static int exchange_cluster_files(struct plan *p)
     for (size_t i = 0; i < COUNT_OF(files); i++) {
         int result = 0;
         if (p->adds || p->renews)
-            result = security_read_file(files[i].name, files[i].text);
+            result = security_read_text(files[i].name, files[i].text);
         else if (files[i].text->size)
             plan_file(p, "", files[i].name, buf_bytes(files[i].text));
         if (result && (result != -ENOENT || files[i].is_required))
             return cli_fail("cannot read %s: %s; run the command in the directory that `synod "
                             "init` has filled for this cluster",
-                            files[i].name, strerror(-result));
+                            files[i].name, input_error(result));
     }
     return EXIT_DONE;
 }
@@ -329,9 +330,8 @@ static int list_zones(const struct plan *p, struct buf *zones)
         SCOPED_BUF text = {0};
         char path[PATH_SIZE], word[RING_ZONE_BYTES + 2];
         snprintf(path, sizeof path, "%s/synod.conf", p->folders.gl_pathv[i]);
-        int result = security_read_file(path, &text);
-        if (result) return cli_fail("cannot read %s: %s", path, strerror(-result));
-        buf_u8(&text, 0);
+        int result = security_read_text(path, &text);
+        if (result) return cli_fail("cannot read %s: %s", path, input_error(result));
         for (char *rest = (char *)text.data, *line; (line = strsep(&rest, "\n"));)
             if (sscanf(line, " zone %31s", word) == 1) buf_printf(zones, " %s", word);
     }

@@ -4,6 +4,7 @@
 #include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/input.h"
 #include "cli/client.h"
 #include "cli/clock.h"
 #include "cli/admin/status_parse.h"
@@ -111,7 +112,8 @@ static int conf_line(struct cluster *c, const char *path, int number, char *line
 
 int cluster_open(struct cluster *c, const char *dir, bool *found)
 {
-    char path[PATH_BYTES], whole[4096 + 1], line[512];
+    char path[PATH_BYTES], whole[4096 + 1];
+    SCOPED_BUF text = {0};
     *c = (struct cluster){0};
     if (found) *found = false;
     if (!realpath(dir, whole) || strlen(whole) >= CLUSTER_DIR_MAX) {
@@ -121,19 +123,15 @@ int cluster_open(struct cluster *c, const char *dir, bool *found)
     }
     strcpy(c->dir, whole);
     snprintf(path, sizeof path, "%s/cluster.conf", c->dir);
-    FILE *in = fopen(path, "re");
-    if (!in) {
-        if (found && errno == ENOENT) return EXIT_DONE;
+    int result = input_read(path, 1 << 20, &text);
+    if (result == -ENOENT && found) return EXIT_DONE;
+    if (result)
         return cli_fail("no cluster in %s: %s; `synod cluster up` starts one", dir,
-                        strerror(errno));
-    }
+                        input_error(result));
 
-    int status = EXIT_DONE;
-    for (int number = 1; status == EXIT_DONE && fgets(line, sizeof line, in); number++) {
-        line[strcspn(line, "\n")] = 0;
-        status = conf_line(c, path, number, line);
-    }
-    fclose(in);
+    int status = EXIT_DONE, number = 1;
+    for (char *rest = (char *)text.data; rest && status == EXIT_DONE; number++)
+        status = conf_line(c, path, number, strsep(&rest, "\n"));
     if (status == EXIT_DONE &&
         (c->initial_nodes == 0 || c->nodes > CLUSTER_NODES_MAX || c->port == 0))
         status =

@@ -6,6 +6,7 @@
 #include "cli/server/security.h"
 #include "cli/server/service.h"
 #include "cli/server/start_check.h"
+#include "base/input.h"
 
 #include <errno.h>
 #include <fts.h>
@@ -39,6 +40,11 @@ int service_enter(void)
     if (result && result != -ENOENT)
         return cli_fail("cannot read " SERVICE_ENVIRONMENT ": %s; run the command as root",
                         strerror(-result));
+    /* systemd reads this file, so it must be clean already. */
+    if (bytes_starts_with(buf_bytes(&text), INPUT_BYTE_ORDER_MARK) ||
+        input_clean(text.data, &text.size))
+        return cli_fail("systemd cannot read all of " SERVICE_ENVIRONMENT ", because it is UTF-16 "
+                        "or has a byte order mark; save it as UTF-8 without that mark");
     buf_u8(&text, 0);
     /* The service does not have the variables of this shell. */
     clearenv();

@@ -1,6 +1,7 @@
 #include "cli/server/fetch.h"
 #include "object_store/http_client.h"
 #include "cli/server/security.h"
+#include "base/input.h"
 
 #include <ctype.h>
 #include <stdio.h>
@@ -11,8 +12,8 @@
 
 static bool read_file(struct node_fetch *f, const char *path, struct buf *text)
 {
-    int result = security_read_file(path, text);
-    return !result || FAIL(f, "cannot read %s: %s", path, strerror(-result));
+    int result = security_read_text(path, text);
+    return !result || FAIL(f, "cannot read %s: %s", path, input_error(result));
 }
 
 static bool put_authorization(struct node_fetch *f, struct buf *headers)

@@ -1,6 +1,7 @@
 #include "cli/server/host_file.h"
 #include "cli/server/lanes.h"
 #include "cli/server/security.h"
+#include "base/input.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -44,7 +45,7 @@ static const char *take_line(char **rest, const char *name)
 int host_file_check(const struct server_options *o, uint64_t *cluster)
 {
     SCOPED_BUF text = {0};
-    int result = *o->host_file ? security_read_file(o->host_file, &text) : -ENOENT;
+    int result = *o->host_file ? security_read_text(o->host_file, &text) : -ENOENT;
     *cluster = 0;
     if (result == -ENOENT) return EXIT_DONE;
     buf_u8(&text, 0);
@@ -56,7 +57,7 @@ int host_file_check(const struct server_options *o, uint64_t *cluster)
     if (!*cluster)
         return cli_fail("the data directory %s is empty, and the record of this host's cluster in "
                         "%s cannot be read: %s; mount the data, or delete that file",
-                        o->data_dir, o->host_file, result ? strerror(-result) : "it is damaged");
+                        o->data_dir, o->host_file, result ? input_error(result) : "it is damaged");
     if (strcmp(data, o->data_dir) == 0 && !is_mount_point(volume))
         return cli_fail("the data directory %s is empty, because no volume is mounted at %s; mount "
                         "the old volume or its replacement; if this host no longer has one, delete "

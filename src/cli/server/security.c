@@ -8,6 +8,7 @@
 #include "crypto/keyring.h"
 #include "base/io_psk.h"
 #include "base/mem.h"
+#include "base/input.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -31,12 +32,12 @@
 
 int security_read_file(const char *path, struct buf *text)
 {
-    FILE *f = fopen(path, "re");
-    if (!f) return -errno;
-    text->size += fread(buf_reserve(text, FILE_MAX), 1, FILE_MAX, f);
-    int result = ferror(f) ? -errno : feof(f) ? 0 : -EFBIG;
-    fclose(f);
-    return result;
+    return input_read_raw(path, FILE_MAX, text);
+}
+
+int security_read_text(const char *path, struct buf *text)
+{
+    return input_read(path, FILE_MAX, text);
 }
 
 static int write_all(int file, struct bytes text)
@@ -62,9 +63,10 @@ static int users_file(void *ctx, bool writes, struct buf *text)
 {
     const struct server_options *o = ((struct security *)ctx)->options;
     const char *path = o->users_file;
-    if (!path) return writes ? -ENOENT : (buf_append_bytes(text, bytes_str(o->redis.users)), 0);
-    return writes ? security_replace_file(path, buf_bytes(text), true)
-                  : security_read_file(path, text);
+    if (writes) return path ? security_replace_file(path, buf_bytes(text), true) : -ENOENT;
+    if (path) return security_read_text(path, text);
+    buf_append_bytes(text, bytes_str(o->redis.users));
+    return input_clean(text->data, &text->size);
 }
 
 /* ---- the audit log ---- */
@@ -231,13 +233,14 @@ int security_switch_user(const char *name)
         name, strerror(errno));
 }
 
-/* Reads a secret, which is the whole file without trailing newlines. */
+/* Reads a secret, which is the whole file after input_trim. */
 static int secret_read(struct buf *s, const char *path)
 {
     if (!path) return EXIT_DONE;
     int result = security_read_file(path, s);
-    if (result) return cli_fail("cannot read the secret file %s: %s", path, strerror(-result));
-    while (s->size && (s->data[s->size - 1] == '\n' || s->data[s->size - 1] == '\r')) s->size--;
+    if (result) return cli_fail("cannot read the secret file %s: %s", path, input_error(result));
+    struct bytes secret = input_trim(buf_bytes(s));
+    memmove(s->data, secret.data, s->size = secret.size);
     if (s->size >= SECRET_MIN && s->size <= SECRET_MAX) return EXIT_DONE;
     return cli_fail("the secret must have %d to %d bytes; generate one with: head -c 32 "
                     "/dev/urandom | base64 > %s",
@@ -296,6 +299,11 @@ int security_init(struct security *g)
     (void)prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0);
     if (status == EXIT_DONE) status = secret_read(&g->secret, o->secret_file);
     if (status == EXIT_DONE) status = secret_read(&g->other_secret, o->other_secret_file);
+    /* Such a blank stays, because a secret may be binary. */
+    if (bytes_glob(BYTES("*[ \t]"), buf_bytes(&g->secret), false))
+        g->log(NULL, LOG_LEVEL_WARN,
+               "the secret of --secret-file ends with a blank; if other nodes reject this one, "
+               "remove that blank");
     if (status == EXIT_DONE && o->audit_file && !audit_open(g))
         status = cli_fail("cannot write --audit-log %s: %s", o->audit_file, strerror(errno));
     return status == EXIT_DONE ? protect_peer_port(g, o) : status;
@@ -314,7 +322,8 @@ static int check_users(struct security *g)
     char error[512];
     int result = users_file(g, false, &file);
     if (result)
-        return cli_fail("cannot load --aclfile %s: %s", g->options->users_file, strerror(-result));
+        return cli_fail("cannot load --aclfile %s: %s", g->options->users_file,
+                        input_error(result));
     users_file_hash_passwords(buf_bytes(&file), &text);
     return users_file_parse(buf_bytes(&text), &row, error, sizeof error) ? EXIT_DONE
                                                                          : cli_fail("%s", error);
@@ -486,7 +495,7 @@ static void report_access(struct security *g, struct node_host_info *info)
     struct host_tls t = o->tls;
     (void)tls_change(&t, g->tls);
     const uint64_t hashes[NODE_ACCESS_OPTIONS] = {
-        [NODE_ACCESS_PASSWORD] = o->password ? hash_secret(bytes_str(o->password)) : 0,
+        [NODE_ACCESS_PASSWORD] = o->password ? hash_secret(input_trim(bytes_str(o->password))) : 0,
         [NODE_ACCESS_SECRETS] =
             hash_secret(buf_bytes(&g->secret)) + hash_secret(buf_bytes(&g->other_secret)),
         [NODE_ACCESS_AUTHORITIES] = facts && (t.cluster || t.client_certs) ? facts->authorities : 0,

@@ -37,10 +37,12 @@ struct security {
     uint64_t revoked_epoch; /* for access_list_revoked */
 };
 
-/* Any thread may call these four functions. */
+/* Any thread may call these five functions. */
 
-/* Appends a file of less than 512 KiB to `text`. Returns 0 or a negative errno. */
+/* Appends a file of at most 512 KiB to `text`. Returns 0 or a negative errno. */
 int security_read_file(const char *path, struct buf *text);
+/* The same for a file that people may have edited, as input_read does. */
+int security_read_text(const char *path, struct buf *text);
 /* Replaces a file atomically with one that only its owner can access. Returns like the above. */
 int security_replace_file(const char *path, struct bytes text, bool durable);
 /* Checks the secrets, the users, the TLS files and the protection of the peer port. Returns

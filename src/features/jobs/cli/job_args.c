@@ -3,6 +3,7 @@
 
 #include "base/array.h"
 #include "base/assert.h"
+#include "base/input.h"
 
 #include <ctype.h>
 #include <errno.h>
@@ -147,17 +148,11 @@ static int clauses_add(struct job_args *w, const char *command, const struct job
 
 static int source_read(struct job_args *w, const char *file)
 {
-    FILE *in = fopen(file, "re");
-    if (!in) return cli_fail("cannot read %s: %s", file, strerror(errno));
-    size_t size =
-        fread(buf_reserve(&w->source, JOB_ARGS_FILE_MAX + 1), 1, JOB_ARGS_FILE_MAX + 1, in);
-    bool bad = ferror(in);
-    fclose(in);
-    w->source.size = size;
-    if (bad) return cli_fail("cannot read %s: %s", file, strerror(EISDIR));
-    if (size > JOB_ARGS_FILE_MAX)
+    int result = input_read(file, JOB_ARGS_FILE_MAX, &w->source);
+    if (result == -EFBIG)
         return cli_fail("%s exceeds the limit of 1 MiB for a Lua program; check the path", file);
-    return size ? EXIT_DONE : cli_fail("%s is empty; expected a Lua program", file);
+    if (result) return cli_fail("cannot read %s: %s", file, input_error(result));
+    return w->source.size ? EXIT_DONE : cli_fail("%s is empty; expected a Lua program", file);
 }
 
 int job_args_from_file(struct job_args *w, const char *command, const struct job_request *q,
