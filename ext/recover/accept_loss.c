@@ -3,6 +3,7 @@
 #include "cli/clock.h"
 #include "cli/commands.h"
 #include "cli/request.h"
+#include "cli/terminal.h"
 #include "redis/protocol/info_text.h"
 #include "ring/slot.h"
 
@@ -179,15 +180,13 @@ static int check_backup(const struct loss *l, const char *at)
 
 static bool confirm(const struct loss *l, bool yes)
 {
-    char line[16] = "";
     STATUS_EACH (n, l->status, "nodes")
         if (!status_flag(n, "up") && !status_is(n, "status", "removed"))
             printf("Node %lld is down. If it has these keys, start it instead.\n",
                    status_number(n, "id"));
     if (yes) return true;
-    printf("Type 'yes' to delete %" PRIu64 " keys for good: ", l->keys);
-    fflush(stdout);
-    return fgets(line, sizeof line, stdin) && strcmp(line, "yes\n") == 0;
+    printf("Type 'yes' to delete %" PRIu64 " keys", l->keys);
+    return terminal_confirm(" for good: ");
 }
 
 int accept_loss(const char *at, bool yes)

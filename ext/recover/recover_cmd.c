@@ -16,6 +16,7 @@
 #include "cli/server/lanes.h"
 #include "cli/server/security.h"
 #include "cli/server/service.h"
+#include "cli/terminal.h"
 #include "node/cluster/restored.h"
 #include "redis/command/follow.h"
 #include "shard/key_layout.h"
@@ -555,11 +556,8 @@ static void print_next_steps(const struct recover *r)
 
 static bool confirm(void)
 {
-    char line[16] = "";
-    printf("\nIf a lost node's disk is intact, start that node instead, and nothing is lost.\n"
-           "Type 'yes' to recover: ");
-    fflush(stdout);
-    return fgets(line, sizeof line, stdin) && strcmp(line, "yes\n") == 0;
+    printf("\nIf a lost node's disk is intact, start that node instead, and nothing is lost.\n");
+    return terminal_confirm("Type 'yes' to recover: ");
 }
 
 /* Returns true if the directory has rows, but neither a node nor its files. */

@@ -1,4 +1,5 @@
 #include "cli/terminal.h"
+#include "base/input.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -9,6 +10,15 @@ size_t terminal_printable_size(struct bytes text)
     utf8proc_int32_t code;
     utf8proc_ssize_t size = utf8proc_iterate(text.data, (utf8proc_ssize_t)text.size, &code);
     return size > 0 && utf8proc_category(code) != UTF8PROC_CATEGORY_CC ? (size_t)size : 0;
+}
+
+bool terminal_confirm(const char *question)
+{
+    char line[16] = "";
+    fputs(question, stdout);
+    fflush(stdout);
+    return fgets(line, sizeof line, stdin) &&
+           bytes_equal(input_trim(bytes_str(line)), BYTES("yes"));
 }
 
 void terminal_print_value(struct bytes value)

@@ -10,6 +10,8 @@
 size_t terminal_printable_size(struct bytes text);
 /* Prints a stored value and a newline. Each byte that is not printable appears as \xNN. */
 void terminal_print_value(struct bytes value);
+/* Prints `question` and reads a line from standard input. Returns true if that line is "yes". */
+bool terminal_confirm(const char *question);
 /* Replaces control characters, and bytes that are not UTF-8, with '?'. Replaces the credentials in
  * a URL with '*'. */
 void terminal_clean_line(char *text);

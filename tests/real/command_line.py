@@ -100,6 +100,12 @@ def tables_are_available_as_json_from_the_node_in_synod_at(env):
         synod("set", name, value)
     until(20, "all values are shown", lambda: {tuple(line.split()) for line in synod("set").splitlines()} > wanted.items())
     expect(shown("set")["dead-node-timeout"] == 420000)
+    retention = ["set", "backup-retention-seconds"]
+    synod(*retention, "180d")
+    done = run([env.synod, *retention, "30d", "--at", f"{node.host}:{node.port}"])
+    expect(done.returncode == 1 and "older than 30d, and now keeps 180d" in done.stderr, done)
+    synod(*retention, "30d", "--force")
+    expect(shown(*retention) == {retention[1]: 30 * 86400})
 
     key = f"{env.dir}/key"
     synod("key", "generate", key)

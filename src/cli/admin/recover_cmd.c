@@ -7,6 +7,7 @@
 #include "cli/options.h"
 #include "cli/server/lanes.h"
 #include "cli/server/store_open.h"
+#include "cli/terminal.h"
 #include "crypto/keyring.h"
 #include "host/host.h"
 #include "node/node.h"
@@ -123,14 +124,11 @@ static bool is_named(const struct node_surviving_replica *s, int count, char **n
 
 static bool confirm(uint32_t groups)
 {
-    char line[16] = "";
     printf("\n%u groups will continue from this directory alone. Writes that only their other "
            "replicas\n"
-           "had will be lost, and those nodes must never be started with their old data.\n"
-           "Type 'yes' to continue: ",
+           "had will be lost, and those nodes must never be started with their old data.\n",
            groups);
-    fflush(stdout);
-    return fgets(line, sizeof line, stdin) && strcmp(line, "yes\n") == 0;
+    return terminal_confirm("Type 'yes' to continue: ");
 }
 
 static int recover(struct data_directory *p, int count, char **names, bool yes)

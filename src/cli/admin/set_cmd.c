@@ -10,6 +10,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#define RETENTION "backup-retention-seconds"
+
 #define SHOWN(b) (int)(b).size, (const char *)(b).data
 
 /* Returns the reply to CONFIG GET, or NULL after printing an error. */
@@ -99,6 +101,27 @@ static int check_value(const char *command, const char *name, const char *value)
                  : cli_usage(command, "%s cannot be '%s': %.*s", name, value, SHOWN(why));
 }
 
+/* Refuses a shorter retention, because the cluster would delete restore points at once. */
+static int check_retention(struct client *c, const char *value)
+{
+    char text[2][QUANTITY_TEXT_SIZE];
+    struct setting_key key;
+    int64_t now_s = 0, next_s = 0;
+    const struct client_reply *r = config_get(c, RETENTION);
+    if (!r) return EXIT_FAILED;
+    (void)bytes_to_i64(r->items[1].text, &now_s);
+    if (setting_find(BYTES(RETENTION), &key))
+        (void)setting_parse(key.row, bytes_str(value), &next_s, NULL);
+    if (!next_s || (now_s && next_s >= now_s)) return EXIT_DONE;
+    quantity_format((uint64_t)next_s, QUANTITY_LONG_SECONDS, text[0]);
+    return cli_fail(
+        "the cluster would delete the restore points that are older than %s, and now "
+        "keeps %s; `synod backup prune --dry-run --keep-for %s` lists them; add --force "
+        "to delete them",
+        text[0], now_s ? quantity_format((uint64_t)now_s, QUANTITY_LONG_SECONDS, text[1]) : "all",
+        text[0]);
+}
+
 /* `names` lists all settings, and ends with {0}. */
 static int run_set(int argc, char **argv, const struct option *names)
 {
@@ -108,7 +131,8 @@ static int run_set(int argc, char **argv, const struct option *names)
         ADMIN_OPTION_AT(at),
         OPTION_JSON(json),
         {"force", OPTION_FLAG, &force,
-         .help = "Lower `replicas`, although that deletes copies of the data."},
+         .help = "Lower `replicas` or `" RETENTION
+                 "`, although that deletes copies of the data or restore points."},
         {0}};
     int count;
     int status =
@@ -116,8 +140,9 @@ static int run_set(int argc, char **argv, const struct option *names)
     if (status != EXIT_DONE) return status;
     if (count > 2) return cli_usage(argv[0], "unexpected argument '%s'", argv[3]);
     if (count == 2 && json) return cli_usage(argv[0], "a change does not accept --json");
-    if (force && (count != 2 || strcasecmp(argv[1], "replicas") != 0))
-        return cli_usage(argv[0], "--force applies only to a change of replicas");
+    bool sets_retention = count == 2 && strcasecmp(argv[1], RETENTION) == 0;
+    if (force && !sets_retention && (count != 2 || strcasecmp(argv[1], "replicas") != 0))
+        return cli_usage(argv[0], "--force applies only to a change of replicas or " RETENTION);
     if (count && !is_cluster_setting(bytes_str(argv[1]))) {
         struct suggestion nearest = {.typed = bytes_str(argv[1])};
         option_suggest(names, &nearest);
@@ -127,9 +152,11 @@ static int run_set(int argc, char **argv, const struct option *names)
 
     struct client *c = admin_connect(at);
     if (!c) return EXIT_FAILED;
-    status = force        ? admin_call_ok(c, "SYNOD SET replicas %s FORCE", argv[2])
-             : count == 2 ? config_set(c, argv[1], argv[2], "change the setting")
-                          : show(c, count ? argv[1] : "*", json);
+    if (sets_retention && !force) status = check_retention(c, argv[2]);
+    if (status == EXIT_DONE)
+        status = force && !sets_retention ? admin_call_ok(c, "SYNOD SET replicas %s FORCE", argv[2])
+                 : count == 2             ? config_set(c, argv[1], argv[2], "change the setting")
+                                          : show(c, count ? argv[1] : "*", json);
     if (status == EXIT_DONE && count == 2)
         printf("%s is %s now\n", argv[1], *argv[2] ? argv[2] : "empty");
     client_free(c);

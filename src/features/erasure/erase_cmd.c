@@ -4,6 +4,7 @@
 #include "cli/commands.h"
 #include "cli/progress.h"
 #include "cli/request.h"
+#include "cli/terminal.h"
 
 #include <unistd.h>
 
@@ -49,13 +50,11 @@ static bool follow(struct client **c, const char *at, int64_t requested_ms, bool
 static int announce_set_aside(struct client **c, const char *at, bool asks)
 {
     json_t *o = NULL;
-    char line[16] = "";
     if (!admin_fetch_status(c, at, &o)) return EXIT_FAILED;
     asks &= status_print_set_aside(stdout, o) > 0;
     json_decref(o);
-    if (asks) fputs("Type 'yes' to erase: ", stdout);
     fflush(stdout);
-    if (!asks || (fgets(line, sizeof line, stdin) && strcmp(line, "yes\n") == 0)) return EXIT_DONE;
+    if (!asks || terminal_confirm("Type 'yes' to erase: ")) return EXIT_DONE;
     return cli_fail("the erasure was not confirmed; nothing was changed");
 }
 

@@ -11,7 +11,7 @@ static const char usage[] =
     "usage: synod backup create [--at HOST:PORT] [--no-wait] [--timeout DURATION]\n"
     "       synod backup list --from TARGET [--json]\n"
     "       synod backup verify --from TARGET [--encryption-key-file FILE]\n"
-    "       synod backup prune --from TARGET [--keep N] [--keep-for DURATION] [--dry-run]\n"
+    "       synod backup prune --from TARGET [--keep N] [--keep-for DURATION] [--dry-run | --yes]\n"
     "       synod backup resolve --from TARGET\n"
     "\n"
     "A cluster whose nodes have a --backup-target takes full backups, ships its log and\n"
@@ -21,7 +21,7 @@ static const char usage[] =
     "and the restorable times. `verify` reads every object, names each one that is missing,\n"
     "truncated or altered, rehearses a restore from each full backup, and records the times\n"
     "that fail. `prune` deletes the full backups that neither --keep nor --keep-for keeps, and\n"
-    "the log that only they need.\n"
+    "the log that only they need. It lists them, and asks first.\n"
     "It may run while the cluster does, and always keeps the newest restorable backup.\n"
     "\n"
     "If two clusters have tried to continue one backup, it is disputed and nothing prunes it.\n"
@@ -69,6 +69,7 @@ static int cmd_backup(int argc, char **argv)
          .help = "Keep every restore point within this time before the newest one. "
                  "Default: none."},
         {"dry-run", OPTION_FLAG, &q.dry_run, .help = "Only show what would be deleted."},
+        {"yes", OPTION_FLAG, &q.yes, .help = "Delete restore points without asking."},
         {0},
     };
     int arg_count;
@@ -78,7 +79,8 @@ static int cmd_backup(int argc, char **argv)
          .excludes = "create"},
         {"--json", "list"},
         {"--trust-unsigned-until --shallow", "verify"},
-        {"--keep --keep-for --dry-run", "prune"},
+        {"--keep --keep-for --dry-run --yes", "prune"},
+        {"--yes", .excludes = "--dry-run"},
         {"--timeout", .excludes = "--no-wait"},
         {0},
     };

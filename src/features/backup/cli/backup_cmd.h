@@ -10,7 +10,7 @@ struct backup_request {
     const char *command; /* the name for usage errors */
     struct backup_args args;
     char at[OPTION_ADDRESS_MAX];
-    bool no_wait, json, dry_run, shallow;
+    bool no_wait, json, dry_run, shallow, yes;
     uint64_t timeout_s;
     uint64_t keep, keep_for_s; /* 0 if not given */
 };

@@ -6,8 +6,10 @@
 #include "features/backup/cli/backup_cmd.h"
 #include "cli/clock.h"
 #include "cli/progress.h"
+#include "cli/terminal.h"
 
 #include <inttypes.h>
+#include <unistd.h>
 
 /* Prints the full backups that the retention does not keep, and returns their size with the log. */
 static uint64_t show_expired(const struct catalog *c, struct retention retention, bool dry_run)
@@ -29,6 +31,21 @@ static uint64_t show_expired(const struct catalog *c, struct retention retention
                date_format(fulls[expired].from_ms, DATE_EXACT, began));
     fflush(stdout);
     return bytes;
+}
+
+static int confirm(const struct catalog *c, struct retention retention)
+{
+    char from[DATE_SIZE], to[DATE_SIZE];
+    uint32_t count, expired = catalog_expired_fulls(c, retention);
+    const struct catalog_full *fulls = catalog_fulls(c, &count);
+    if (!expired) return EXIT_DONE;
+    printf("This deletes %" PRIu32 " of %" PRIu32 " full backups, with the restore points from %s "
+           "to %s.\n",
+           expired, count, date_format(fulls[0].from_ms, DATE_EXACT, from),
+           date_format(fulls[expired].from_ms - 1, DATE_EXACT, to));
+    if (isatty(STDIN_FILENO) && terminal_confirm("Type 'yes' to delete them: ")) return EXIT_DONE;
+    fflush(stdout);
+    return cli_fail("nothing was deleted, because the prune was not confirmed; add --yes");
 }
 
 static int prune_catalog(struct catalog *c, struct retention retention, uint64_t bytes_estimate)
@@ -80,8 +97,10 @@ int backup_prune(const struct backup_request *q)
         status = cli_fail("cannot prune, because only damaged full backups would remain; keep more "
                           "of them, or first run `synod backup create` or `synod backup verify`");
     } else if (dispute_check(catalog_archive(source.catalog), &error) == ARCHIVE_OK) {
-        uint64_t bytes = show_expired(source.catalog, retention, q->dry_run);
-        if (!q->dry_run) status = prune_catalog(source.catalog, retention, bytes);
+        uint64_t bytes = show_expired(source.catalog, retention, !q->yes);
+        if (!q->dry_run && !q->yes) status = confirm(source.catalog, retention);
+        if (!q->dry_run && status == EXIT_DONE)
+            status = prune_catalog(source.catalog, retention, bytes);
     } else {
         status = cli_fail("cannot prune: %s", error.text);
     }

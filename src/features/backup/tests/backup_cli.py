@@ -101,14 +101,18 @@ def check_dispute(env, target, backup_id):
 
 def check_pruning(env, target, key):
     fulls, before = clusters(env, target)[0]["fulls"], files(target)
-    refused(backup(env, "prune", "--from", target, "--keep", "1"), "signed with master key")
+    refused(backup(env, "prune", "--from", target, "--keep", "1", "--yes"), "signed with master key")
     prune = backup(env, "prune", "--from", target, *key)
     refused(prune, "--keep", status=2)
     output = run([*prune, "--keep", "2", "--dry-run"], check=True).stdout
     expect(output.count("Would prune") == len(fulls) - 2 and files(target) == before, output)
     run([*prune, "--keep", "1", "--keep-for", "1h"], check=True)
     expect(clusters(env, target)[0]["fulls"] == fulls, "a backup within --keep-for was pruned")
-    run([*prune, "--keep", "1"], check=True)
+    refused([*prune, "--keep-for", "6m"], "months or minutes", status=2)
+    done = run([*prune, "--keep", "1"])
+    expect(done.returncode == 1 and f"deletes {len(fulls) - 1} of {len(fulls)} full backups" in done.stdout and "--yes" in done.stderr, done)
+    expect(clusters(env, target)[0]["fulls"] == fulls, "a backup was pruned without a confirmation")
+    run([*prune, "--keep", "1", "--yes"], check=True)
     expect(clusters(env, target)[0]["fulls"] == fulls[-1:] and len(files(target)) < len(before), "--keep 1 kept more")
     run(backup(env, "verify", "--from", target, *key), check=True)
 
