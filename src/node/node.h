@@ -278,8 +278,11 @@ struct node_config {
     const struct node_settings *settings; /* may be NULL */
     int tls_port_offset;                  /* TLS port minus plaintext port; the same on all nodes */
     bool tls_only;                        /* `bind.client` requires TLS */
-    struct bytes other_secret;            /* second secret accepted on incoming connections */
-    bool no_client_handoff; /* never send clients another node's address to reconnect to */
+    /* Random, and the same in all lanes of this host. If it is not empty, there is no `secret`, and
+     * the node guards its peer port (peer_tls_is_locked_out). */
+    struct bytes host_secret;
+    struct bytes other_secret; /* second secret accepted on incoming connections */
+    bool no_client_handoff;    /* never send clients another node's address to reconnect to */
     /* Keeps the cluster at its present wire and disk format version after a software upgrade, so
      * that a downgrade to the previous release stays possible. */
     bool hold_cluster_version;

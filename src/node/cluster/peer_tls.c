@@ -1,4 +1,7 @@
 #include "node/cluster/peer_tls.h"
+#include "node/core/hosts.h"
+#include "base/array.h"
+#include "redis/acl/users.h"
 
 #include <stdio.h>
 
@@ -8,11 +11,11 @@ static bool is_enabled(const struct node *n)
 }
 
 static void begin_handshake(struct node *n, struct io_conn *c, struct peer_auth *auth,
-                            bool outgoing)
+                            struct bytes secret, bool outgoing)
 {
     uint64_t nonce_seed[4] = {n->identity.disk, n->identity.history.id[0], n->now,
                               ++n->cluster.handshake.challenges};
-    peer_auth_begin(auth, n->config.secret, outgoing, nonce_seed, io_conn_out(c));
+    peer_auth_begin(auth, secret, outgoing, nonce_seed, io_conn_out(c));
     if (!outgoing) auth->other_secret = n->config.other_secret;
 }
 
@@ -21,7 +24,29 @@ void peer_tls_accept(struct node *n, struct io_conn *c, struct peer_auth *auth)
     if (peer_tls_protects(n, c))
         *auth = (struct peer_auth){.state = PEER_AUTH_DONE};
     else
-        begin_handshake(n, c, auth, false);
+        begin_handshake(n, c, auth, n->config.secret, false);
+}
+
+void peer_tls_accept_lane(struct node *n, struct io_conn *c, struct peer_auth *auth)
+{
+    if (n->config.host_secret.size && !auth->secret.size)
+        begin_handshake(n, c, auth, n->config.host_secret, false);
+}
+
+static struct bytes secret_for(const struct node *n, const char *address)
+{
+    const struct node_lanes *own = &n->config.lanes;
+    for (size_t i = 0; n->config.host_secret.size && i < COUNT_OF(own->peer); i++)
+        if (i != own->self.index && own->peer[i] && strcmp(own->peer[i], address) == 0)
+            return n->config.host_secret;
+    return n->config.secret;
+}
+
+bool peer_tls_is_locked_out(const struct node *n, const struct peer_auth *auth)
+{
+    const struct user *anyone = n->access.users->user[0];
+    return n->config.host_secret.size && !auth->secret.size &&
+           !(anyone->on && anyone->nopass && anyone->unrestricted) && hosts_is_alone(n);
 }
 
 struct io_conn *peer_tls_connect(struct node *n, const char *address, const struct io_handler *h,
@@ -30,7 +55,7 @@ struct io_conn *peer_tls_connect(struct node *n, const char *address, const stru
     char with_prefix[sizeof IO_PSK + RING_ADDRESS_BYTES];
     if (!is_enabled(n)) {
         struct io_conn *c = io_connect(n->io, address, h, ctx);
-        if (c) begin_handshake(n, c, auth, true);
+        if (c) begin_handshake(n, c, auth, secret_for(n, address), true);
         return c;
     }
     snprintf(with_prefix, sizeof with_prefix, IO_PSK "%s", address);

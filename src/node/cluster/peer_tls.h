@@ -14,6 +14,12 @@
 
 /* Starts the authentication of an incoming connection in *auth. */
 void peer_tls_accept(struct node *n, struct io_conn *c, struct peer_auth *auth);
+/* Call it when an incoming connection sends WIRE_AUTH. Without a cluster secret only the other
+ * lanes of this host do that, and the handshake then begins with their secret. */
+void peer_tls_accept_lane(struct node *n, struct io_conn *c, struct peer_auth *auth);
+/* Returns true if an incoming connection may send nothing but PROBE. A peer can read all data, so
+ * a host without a secret accepts no peer while it is alone and its clients need to log in. */
+bool peer_tls_is_locked_out(const struct node *n, const struct peer_auth *auth);
 /* Connects to a peer address, like io_connect, and starts the authentication in *auth. The caller
  * may write its first frame once auth->state is PEER_AUTH_DONE. With TLS that is at once, because
  * the backend holds the output until the TLS handshake has succeeded. */

@@ -41,6 +41,16 @@ static void warn_of_plaintext(struct node *n, const struct io_conn *c)
              c->peer);
 }
 
+static void reject_stranger(struct node *n, struct io_conn *c)
+{
+    static const char why[] =
+        "a single node with a password accepts only peers that have its secret; restart it and the "
+        "new node with the same --secret-file";
+    refusal_put(io_conn_out(c), REFUSAL_INVALID, why);
+    if (handshake_may_warn(n))
+        node_log(n, LOG_LEVEL_WARN, "rejected the peer connection from %s: %s", c->peer, why);
+}
+
 static void out_send_hello(struct peer *p)
 {
     if (p->relay) relay_put_request(p->out, p->id);
@@ -55,6 +65,7 @@ static bool on_handshake_frame(struct node *n, struct io_conn *c, uint8_t type,
     struct peer *dialled = c->user;
     struct peer_auth *auth = dialled ? &dialled->auth : handshake_auth_of(n, c);
     struct wire_hello h;
+    if (type == WIRE_AUTH && !dialled) peer_tls_accept_lane(n, c, auth);
     /* A node without a secret starts with another frame, and is rejected for that reason below. */
     bool claims_secret = type == WIRE_AUTH || auth->state == PEER_AUTH_DONE;
     if (claims_secret && peer_tls_forbids(n, c)) {
@@ -67,6 +78,8 @@ static bool on_handshake_frame(struct node *n, struct io_conn *c, uint8_t type,
         if (auth->state != PEER_AUTH_FAILED) return true;
         dialled ? peer_warn(dialled, TEXT_SECRET_MISMATCH, dialled->address)
                 : handshake_reject(n, c);
+    } else if (type != WIRE_PROBE && !dialled && peer_tls_is_locked_out(n, auth)) {
+        reject_stranger(n, c);
     } else if (type == WIRE_HELLO && wire_get_hello(payload, &h)) {
         *peer = (dialled ? out_hello : in_hello)(n, c, &h);
         if (!*peer && handshake_is_held(n, c)) return true;

@@ -30,6 +30,13 @@ bool hosts_are_same(const struct node *n, uint16_t a, uint16_t b)
     return a == b || ring_same_host(node_row(n, a), node_row(n, b));
 }
 
+bool hosts_is_alone(const struct node *n)
+{
+    NODE_FOR_EACH (n, id)
+        if (node_peer(n, id) && !hosts_is_own(n, id)) return false;
+    return true;
+}
+
 uint16_t hosts_number(const struct node *n, uint16_t id)
 {
     return host_of(n, id).number;

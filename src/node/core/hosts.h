@@ -23,6 +23,8 @@ static inline bool hosts_is_own(const struct node *n, uint16_t id)
 {
     return hosts_are_same(n, id, n->identity.node);
 }
+/* Returns true if the cluster map has no other host than this node's. */
+bool hosts_is_alone(const struct node *n);
 /* Returns the number of the node's host, from 1 to NODE_POSITIONS. It is the position of one of its
  * lanes, and may change with the cluster map. */
 uint16_t hosts_number(const struct node *n, uint16_t id);
