@@ -18,7 +18,7 @@ x-environment: &environment
   SYNOD_SEEDS: node1:16379,node2:16379,node3:16379
   SYNOD_SECRET_FILE: /secret/peer
   SYNOD_REQUIREPASS: ${SYNOD_PASSWORD:?set SYNOD_PASSWORD to the password for applications}
-  # The cluster's first users; `default` gets the password above. After a change, run ACL LOAD.
+  # The cluster's first users; `default` gets the password above.
   SYNOD_ACL_USERS: |
     user default on nopass ~* &* +@all -@admin -flushall -flushdb -swapdb -delmatch +config|get
     user admin on ~* &* +@all >${SYNOD_ADMIN_PASSWORD:?set SYNOD_ADMIN_PASSWORD to the password for administrators}

@@ -5,6 +5,7 @@
 #include "node/cluster/relay.h"
 #include "node/cluster/agreed_options.h"
 #include "node/cluster/reconnect_check.h"
+#include "node/cluster/file_edits.h"
 #include "node/core/event_log.h"
 #include "node/coordinator/commit/txn_commit.h"
 #include "node/core/feature.h"
@@ -421,6 +422,9 @@ struct node *node_new(struct io *io, const struct node_config *config, char *err
     if (!auth_init(n, error, error_size)) goto fail;
     if (!identity_open(n, &fresh, error, error_size) || !open_state(n, error, error_size))
         goto fail;
+    bool founds =
+        n->identity.node_count && !n->identity.restored && (fresh || !n->identity.bootstrapped);
+    if (!file_edits_start(n, founds, error, error_size)) goto fail;
     address_init(n);
     relay_init(n);
     pubsub_init(n);

@@ -197,24 +197,122 @@ static void restart_with_users(struct cluster *c, const char *text)
     cluster_run(c, 3000);
 }
 
-TEST(a_start_warns_about_each_user_that_was_edited_until_acl_load)
+static void expect_login(struct cluster *c, uint32_t node, const char *login, bool works)
 {
-    const char *edited = "user same on >a\nuser changed on >new\nuser added on >a\n";
+    char line[64];
+    snprintf(line, sizeof line, "AUTH %s", login);
+    expect_prefix(client_open(c, node), line, works ? "+OK" : "-WRONGPASS");
+}
+
+static void prepare_with_file(struct cluster *c, uint32_t nodes, const char *text)
+{
+    cluster_prepare(c, nodes, 1, nodes);
+    users_text = text;
+    for (uint32_t i = 0; i < nodes; i++) {
+        c->member[i].config.callbacks.users_file = read_users;
+        c->member[i].config.callbacks.log_line = keep_warning;
+        cluster_start(c, i);
+    }
+    cluster_settle(c);
+    cluster_run(c, 3000);
+}
+
+#define FIRST_FILE  "user deleted on >a\nuser changed on >old +get\nuser same on >a\n"
+#define EDITED_FILE "user same on >a\nuser changed on >new +get\nuser added on >a\n"
+
+TEST(a_restart_applies_the_edits_of_the_acl_file_and_nothing_else)
+{
     struct cluster c;
-    cluster_prepare(&c, 1, 1, 1);
-    c.member[0].config.callbacks.users_file = read_users;
-    c.member[0].config.callbacks.log_line = keep_warning;
-    restart_with_users(&c, "user deleted on >a\nuser changed on >old\nuser same on >a\n");
-    assert_string_equal(last_warning, "");
+    prepare_with_file(&c, 1, FIRST_FILE);
+    client_check(client_open(&c, 0),
+                 "ACL SETUSER own on >a\r\nACL SETUSER same >b\r\nACL SETUSER changed +set",
+                 OK OK OK);
+    restart_with_users(&c, EDITED_FILE);
+    assert_non_null(strstr(last_warning, "users same, own, and"));
+    for (int restarts = 0; restarts < 2; restarts++) {
+        expect_login(&c, 0, "deleted a", false);
+        expect_login(&c, 0, "changed old", false);
+        expect_login(&c, 0, "changed new", true);
+        expect_login(&c, 0, "added a", !restarts);
+        expect_login(&c, 0, "same b", true);
+        expect_login(&c, 0, "own a", true);
+        expect_prefix(client_open(&c, 0), "ACL DELUSER added", ":");
+        restart_with_users(&c, "# only a comment is new\n" EDITED_FILE);
+    }
+    cluster_deinit(&c);
+}
 
-    restart_with_users(&c, edited);
-    assert_non_null(strstr(last_warning, "users changed, added, deleted, and"));
-
-    client_check(client_open(&c, 0), "ACL LOAD", OK);
-    client_check(client_open(&c, 0), "ACL SETUSER default -flushall", OK);
+TEST(a_restart_does_not_repeat_an_edit_that_acl_load_has_applied)
+{
+    struct cluster c;
+    prepare_with_file(&c, 1, FIRST_FILE);
+    users_text = EDITED_FILE;
+    client_check(client_open(&c, 0), "ACL LOAD\r\nACL DELUSER added", OK ":1\r\n");
     cluster_run(&c, 3000);
-    restart_with_users(&c, edited);
-    assert_string_equal(last_warning, "");
+    restart_with_users(&c, EDITED_FILE);
+    expect_login(&c, 0, "added a", false);
+    cluster_deinit(&c);
+}
+
+TEST(an_edit_holds_from_the_start_and_outlasts_a_crash_before_the_cluster_has_it)
+{
+    struct cluster c;
+    prepare_with_file(&c, 3, FIRST_FILE);
+    for (uint32_t i = 0; i < 3; i++) cluster_kill(&c, i);
+    users_text = EDITED_FILE;
+    for (int crashes = 0; crashes < 2; crashes++) {
+        if (crashes) cluster_kill(&c, 0);
+        cluster_start(&c, 0);
+        expect_login(&c, 0, "deleted a", false);
+        expect_login(&c, 0, "changed old", false);
+        cluster_run(&c, 3000);
+    }
+    users_text = FIRST_FILE; /* outdated, and unchanged */
+    for (uint32_t i = 1; i < 3; i++) cluster_start(&c, i);
+    cluster_settle(&c);
+    cluster_run(&c, 3000);
+    for (uint32_t i = 0; i < 3; i++) {
+        expect_login(&c, i, "deleted a", false);
+        expect_login(&c, i, "changed old", false);
+        expect_login(&c, i, "changed new", true);
+        expect_login(&c, i, "added a", true);
+    }
+    cluster_deinit(&c);
+}
+
+TEST(an_edit_that_may_be_outdated_gives_no_access_back)
+{
+    struct cluster c;
+    prepare_with_file(&c, 3, "user a on >1 +get\nuser b on >1 +get\nuser c on >1\n");
+    client_check(client_open(&c, 1),
+                 "ACL SETUSER a resetpass >3\r\nACL SETUSER b -get\r\nACL SETUSER c +get\r\n"
+                 "ACL SETUSER d on >1\r\nACL DELUSER d",
+                 OK OK OK OK ":1\r\n");
+    cluster_run(&c, 3000);
+    restart_with_users(&c, "user a on >2 +get\nuser b on >2 +get\nuser c off >1\nuser d on >1\n");
+    assert_non_null(strstr(last_warning, "users a, b, c, d, and"));
+    expect_login(&c, 1, "a 2", false);
+    expect_login(&c, 1, "a 3", true);
+    expect_login(&c, 1, "b 1", false);
+    expect_login(&c, 1, "b 2", true);
+    expect_prefix(client_open(&c, 1), "ACL DRYRUN b GET k", "$");
+    expect_login(&c, 1, "c 1", false);
+    expect_login(&c, 1, "d 1", false);
+    cluster_deinit(&c);
+}
+
+TEST(a_denial_with_the_prefix_of_a_module_must_name_one_of_its_commands)
+{
+    struct cluster c;
+    prepare_with_file(&c, 1, "user u +@all -json.del -ft.sugadd -ts.anything +json.later");
+    struct client *admin = client_open(&c, 0);
+    users_text = "user u +@all -JSON.DLE";
+    expect_prefix(admin, "ACL LOAD", "-ERR The rule '-JSON.DLE' denies an unknown command");
+    users_text = "user u +@all ~a*\xc2\xa0-flushall";
+    expect_prefix(admin, "ACL LOAD", "-ERR A denial has become part of the rule before it");
+    expect_prefix(admin, "ACL SETUSER u -json.dle", "-ERR Error in ACL SETUSER modifier");
+    if (command_named("ft.dropindex"))
+        expect_prefix(admin, "ACL SETUSER u (+@all -ft.dropindx)", "-ERR Error in ACL SETUSER");
     cluster_deinit(&c);
 }
 

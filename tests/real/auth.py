@@ -6,11 +6,12 @@ Usage: auth.py SYNOD
 import os
 import pathlib
 import select
+import signal
 import socket
 import sys
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import Conn, expect, main, options_parse, refused, run, scenario, until
+from harness import Conn, expect, free_ports, main, options_parse, refused, run, scenario, until
 from network import Network, move_into_a_namespace
 
 
@@ -40,6 +41,52 @@ def a_node_that_restarts_itself_keeps_and_hides_its_password(env):
         until(60, f"{n} accepts the password", lambda n=n: n.do("AUTH", "open sesame") == b"OK")
         shown = pathlib.Path(f"/proc/{n.process.pid}/cmdline").read_text()
         expect("--requirepass=*" in shown and "sesame" not in shown, shown)
+
+
+@scenario(backends=("epoll",), tag="ci")
+def a_single_host_with_a_password_accepts_no_peer_without_its_secret(env):
+    def launch(name, port, *options):
+        return env.spawn(name, [env.synod, "server", "--data", f"{env.dir}/{name}", "--listen", f"127.0.0.1:{port}", "--memory", "512mb", "--wal-segment-size", "8mb", *options], port)
+
+    def card(node):
+        with node.conn() as k:
+            return k.pipeline([("AUTH", "sesame"), ("GET", "card")])[1]
+
+    for cores in 1, 2:
+        port, name = free_ports(8), f"owner{cores}"
+        joins = ["--seeds", f"127.0.0.1:{port + 10000}", "--requirepass", "sesame"]
+        owner = launch(name, port, "--cores", cores)
+        until(30, "the host has data", lambda owner=owner: owner.do("SET", "card", "4111") == b"OK")
+        until(30, "the host has a password", lambda owner=owner: owner.do("CONFIG", "SET", "requirepass", "sesame") == b"OK")
+        for restarts in range(2):
+            if restarts:
+                owner.signal(signal.SIGTERM)
+                owner.ended(30)
+                owner = launch(name, port, "--cores", cores)
+            until(30, "the host serves", lambda owner=owner: card(owner) == b"4111")
+            stranger = launch(f"stranger{cores}{restarts}", port + 5, *joins)
+            stranger.ended(30)
+            expect("accepts only peers that have its secret" in stranger.log_text(), stranger.log_text())
+        owner.signal(signal.SIGTERM)
+        owner.ended(30)
+    secret = ["--secret-file", pathlib.Path(env.dir, "secret")]
+    secret[1].write_text("0123456789abcdef")
+    launch(name, port, "--cores", 2, *secret)
+    windows = pathlib.Path(env.dir, "windows")
+    windows.write_bytes(b"\xef\xbb\xbf0123456789abcdef\r\n")
+    friend = launch("friend", port + 5, *joins, "--secret-file", windows)
+    until(30, "a node with the secret joins", lambda: card(friend) == b"4111")
+
+
+@scenario(backends=("epoll",), tag="ci")
+def passwords_in_variables_may_end_with_a_newline(env):
+    port = free_ports(1)
+    variables = dict(os.environ, SYNOD_USER="admin\n", SYNOD_PASSWORD="\ufeffroot\r\n", SYNOD_REQUIREPASS="app\n", SYNOD_PROFILE="small\n",
+                     SYNOD_ACL_USERS="user default on nopass ~* +@all -@admin\nuser admin on ~* +@all >\ufeffroot\r\n")
+    n = env.spawn("node", [env.synod, "server", "--data", f"{env.dir}/data", "--port", port], port, env=variables)
+    until(30, "the application logs in", lambda: n.do("AUTH", "app") == b"OK")
+    expect(n.do("AUTH", "app\n") == b"OK" and n.do("AUTH", "").startswith("WRONGPASS"))
+    run([env.synod, "node", "list", "--at", f"127.0.0.1:{port}"], env=variables, check=True)
 
 
 @scenario(backends=("epoll",), real_timers=True)

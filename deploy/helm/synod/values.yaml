@@ -30,7 +30,7 @@ auth:
   # `peer-secret` (for nodes; 16 to 1024 bytes). Use no blanks in the two ACL passwords. If this is
   # empty, the chart generates one and keeps it after `helm uninstall`.
   existingSecret: ""
-  # The ACL rules of the applications' user `default`. After a change, run ACL LOAD as `admin`.
+  # The ACL rules of the applications' user `default`.
   # If this is empty: ~* &* +@all -@admin -flushall -flushdb -swapdb -delmatch +config|get
   applicationRules: ""
 
@@ -43,7 +43,7 @@ oidc:
   # server's own audience, because every pod has a token for it.
   audience: ""
   # The ACL rules of each service account, such as {"shop:orders": "~orders:* +@all -@admin"} for
-  # `orders` in the namespace `shop`. After a change, run ACL LOAD as `admin`.
+  # `orders` in the namespace `shop`.
   serviceAccounts: {}
 
 # Only the cluster's own pods can reach the peer port. The lists restrict the other ports too. Their

@@ -206,8 +206,8 @@ static void add_security_options(struct buf *all, struct server_options *o, stru
                  "without downtime. Default: none."},
         KEY_OPTIONS(o->keys),
         {"aclfile", OPTION_TEXT, &o->users_file, .value = "FILE",
-         .help = "A file of ACL users. It initializes a cluster that has no users yet, and ACL "
-                 "LOAD and ACL SAVE use it. Default: none."},
+         .help = "A file of ACL users. It initializes a cluster that has no users yet, a restart "
+                 "applies its edits, and ACL LOAD and ACL SAVE use it. Default: none."},
         {"audit-log", OPTION_TEXT, &o->audit_file, .value = "FILE",
          .help = "Append logins, denied commands and administrative changes to this file, as one "
                  "JSON object per line. Default: none."},

@@ -18,6 +18,7 @@
 #include "node/core/event_log.h"
 #include "node/core/rtt.h"
 #include "node/cluster/zones.h"
+#include "node/cluster/file_edits.h"
 #include "node/core/settings.h"
 #include "base/advice.h"
 #include "base/array.h"
@@ -418,6 +419,7 @@ static struct buf file_contents(struct node *n)
     buf_u64(&file, rows.size);
     buf_u64(&file, hash64(buf_bytes(&rows), n->identity.cluster));
     buf_append_bytes(&file, buf_bytes(&rows));
+    file_edits_put_record(n, &file);
     buf_deinit(&rows);
     return file;
 }
@@ -460,8 +462,12 @@ static struct bytes rows_of(struct bytes file, uint64_t cluster)
 /* Without rows, the map is fetched again. */
 static void load_rows(struct node *n, struct bytes file)
 {
-    struct reader r = reader_of(rows_of(file, n->identity.cluster));
+    struct bytes rows = rows_of(file, n->identity.cluster);
+    struct reader r = reader_of(rows);
     struct ring_row row;
+    if (rows.size)
+        file_edits_load_record(n,
+                               bytes_of(rows.data + rows.size, file.size - RING_HEAD - rows.size));
     while (reader_remaining(&r)) {
         struct bytes one = reader_blob(&r);
         if (!r.bad && ring_row_decode(one, &row)) ring_apply_row(n, &row);

@@ -59,7 +59,8 @@ struct access { /* client authentication (auth.c), audit log and MONITOR (audit.
     uint64_t epoch;    /* epoch of that row; 0: the map has no users yet */
     uint64_t offer_at; /* if epoch is 0: when to propose the ACL file's users to the map */
     bool row_is_own;   /* `row` is from this node's ACL file, or empty, and not yet from the map */
-    struct buf password; /* --requirepass, as an ACL rule */
+    struct file_edits *edits; /* cluster/file_edits.h */
+    struct buf password;      /* --requirepass, as ACL rules */
     struct user rescue_user;
     struct auth_throttle {
         uint64_t from;      /* hash of the address that last sent a wrong password */

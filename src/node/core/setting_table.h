@@ -89,7 +89,7 @@ struct setting {
     bool has_unlimited;         /* a number may also be -1, which lifts a limit altogether */
     bool zero_is_unlimited;     /* the same for 0 */
     bool per_database;          /* NAME-dbN is a separate value for database N */
-    bool cluster_only;          /* a node's flags and config file may not give a value */
+    bool cluster_only;          /* a node's own value counts only once it is in the cluster map */
     bool node_only;             /* only they may, because a client must not be able to change it */
     enum setting_bound bound;
     const char *help;   /* for the reference page; NULL: the setting has no effect in synod */

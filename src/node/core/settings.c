@@ -76,7 +76,14 @@ void settings_init(struct node *n)
         mem_zalloc(sizeof *all + setting_id_count() * sizeof *all->value);
     if (n->config.read_mode == NODE_READ_QUORUM)
         parameters_append(&all->startup, BYTES("read-mode"), BYTES("quorum"));
+    SCOPED_BUF shared = {0}; /* cluster/file_edits.h puts these into the cluster map */
+    struct parameter p;
+    struct setting_key key;
+    for (struct reader r = reader_of(n->config.startup_settings); parameters_next(&r, &p);)
+        if (setting_find(p.name, &key) && key.row->cluster_only)
+            parameters_append(&shared, p.name, BYTES(""));
     parameters_update(&all->startup, n->config.startup_settings, BYTES(""));
+    parameters_update(&all->startup, BYTES(""), buf_bytes(&shared));
     settings_refresh(n);
 }
 

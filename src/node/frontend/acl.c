@@ -5,6 +5,8 @@
 #include "node/core/settings.h"
 #include "redis/command/unsupported.h"
 #include "base/mem.h"
+#include "base/input.h"
+#include "node/cluster/file_edits.h"
 
 #include <openssl/rand.h>
 
@@ -153,9 +155,10 @@ static void load_or_save(struct local_context *l)
                            "ERR this node was started without --aclfile, so there is no file to "
                            "load or save; users are stored durably in the cluster without one");
     int result = (l->handler->variant ? write_file : acl_read_file)(l->n, &text);
+    if (!result) file_edits_note_users(l->n, buf_bytes(&text));
     if (result)
         reply_errorf(l->out, "ERR cannot access the file given by --aclfile: %s",
-                     strerror(-result));
+                     input_error(result));
     else if (l->handler->variant)
         reply_ok(l->out);
     else

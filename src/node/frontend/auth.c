@@ -6,9 +6,11 @@
 #include "node/frontend/reserved.h"
 #include "base/array.h"
 #include "base/hash.h"
+#include "base/input.h"
 #include "redis/command/database.h"
 #include "redis/command/idempotency.h"
 #include "redis/command/multi.h"
+#include "node/cluster/file_edits.h"
 
 #include <openssl/crypto.h>
 #include <openssl/sha.h>
@@ -321,7 +323,7 @@ static void apply_rules(struct user *u, struct bytes rules)
 static bool overrides_password_option(const struct node *n, const struct users *all)
 {
     return all && n->access.password.size &&
-           !has_password(all->user[0], bytes_str(n->config.password));
+           !has_password(all->user[0], input_trim(bytes_str(n->config.password)));
 }
 
 #define NAMES_BYTES_MAX 200 /* of a list of users in the log */
@@ -334,41 +336,27 @@ static void list_name(struct buf *names, const struct user *u)
         buf_printf(names, ", ...");
 }
 
-static bool has_same_rules(const struct user *a, const struct user *b)
-{
-    struct buf first = {0}, second = {0};
-    user_describe(a, &first);
-    user_describe(b, &second);
-    bool same = bytes_equal(buf_bytes(&first), buf_bytes(&second));
-    buf_deinit(&first);
-    buf_deinit(&second);
-    return same;
-}
-
 /* Lists the users that ACL LOAD would create, change or delete. It leaves `default` alone unless
  * the file names it. */
-static void list_differences(struct bytes file_row, struct bytes cluster_row, struct buf *names)
+static void list_differences(struct bytes file_row, const struct users *cluster, struct buf *names)
 {
-    struct users *file = users_decode(file_row), *cluster = users_decode(cluster_row),
-                 *none = users_decode((struct bytes){0});
-    for (uint32_t i = has_same_rules(file->user[0], none->user[0]); i < file->count; i++) {
+    struct users *file = users_decode(file_row), *none = users_decode((struct bytes){0});
+    for (uint32_t i = users_have_same_rules(file->user[0], none->user[0]); i < file->count; i++) {
         const struct user *stored = users_find(cluster, bytes_str(file->user[i]->name));
-        if (!stored || !has_same_rules(stored, file->user[i])) list_name(names, file->user[i]);
+        if (!users_have_same_rules(stored, file->user[i])) list_name(names, file->user[i]);
     }
     for (uint32_t i = 1; i < cluster->count; i++)
         if (!users_find(file, bytes_str(cluster->user[i]->name)))
             list_name(names, cluster->user[i]);
     users_release(file);
-    users_release(cluster);
     users_release(none);
 }
 
-/* Redis applies an edited file at a restart. A node does not, because one outdated file would then
- * bring a deleted user back to the whole cluster. */
-static void report_ignored_file(struct node *n, struct bytes cluster_row)
+/* A restart applies only the edits of the file (cluster/file_edits.h). */
+static void report_ignored_file(struct node *n, const struct users *cluster)
 {
     SCOPED_BUF names = {0};
-    list_differences(buf_bytes(&n->access.row), cluster_row, &names);
+    list_differences(buf_bytes(&n->access.row), cluster, &names);
     if (names.size && n->config.callbacks.users_file)
         node_log(n, LOG_LEVEL_WARN,
                  "this node's configuration differs from the cluster in the users %.*s, and the "
@@ -385,9 +373,9 @@ static void report_ignored_file(struct node *n, struct bytes cluster_row)
 void auth_apply_users(struct node *n, struct bytes row)
 {
     struct access *a = &n->access;
-    if (a->row_is_own) report_ignored_file(n, row);
+    struct users *old = a->users, *all = a->users = file_edits_decode_users(n, row);
+    if (a->row_is_own) report_ignored_file(n, all);
     a->row_is_own = !a->epoch;
-    struct users *old = a->users, *all = a->users = users_decode(row);
     buf_deinit(&a->row);
     a->row = buf_copy(row);
     all->on_denied = on_denied;
@@ -401,6 +389,8 @@ void auth_apply_users(struct node *n, struct bytes row)
     LIST_FOR_EACH (struct client, c, &n->clients.all, link) {
         if (c->user == &a->rescue_user) continue;
         struct user *old_user = c->user, *u = map_get(&all->by_id, old_user->id);
+        /* The id of a user that a pending edit has created is only provisional. */
+        if (u && strcmp(u->name, old_user->name) != 0) u = NULL;
         /* such a client still gets the reply to its change */
         const struct request *r = client_holding_request(c);
         bool changes_config = r && r->frontend.purpose == PURPOSE_SETTING;
@@ -434,25 +424,35 @@ bool users_file_parse(struct bytes text, struct buf *row, char *error, size_t er
     return !why.size;
 }
 
-static bool load_file(struct node *n, struct buf *row, char *error, size_t error_size)
+static bool load_file(struct node *n, struct buf *text, struct buf *row, char *error,
+                      size_t error_size)
 {
-    SCOPED_BUF text = {0};
-    int result = acl_read_file(n, &text);
-    if (result) snprintf(error, error_size, "cannot load --aclfile: %s", strerror(-result));
-    return !result && users_file_parse(buf_bytes(&text), row, error, error_size);
+    int result = acl_read_file(n, text);
+    if (result) snprintf(error, error_size, "cannot load --aclfile: %s", input_error(result));
+    return !result && users_file_parse(buf_bytes(text), row, error, error_size);
+}
+
+static void add_password(struct buf *rules, struct bytes password)
+{
+    if (!password.size) return;
+    buf_printf(rules, " #");
+    auth_hash(password, rules);
 }
 
 bool auth_init(struct node *n, char *error, size_t error_size)
 {
     struct access *a = &n->access;
+    SCOPED_BUF text = {0};
     SCOPED_BUF row = {0};
-    if (n->config.password && *n->config.password) {
-        buf_u8(&a->password, '#');
-        auth_hash(bytes_str(n->config.password), &a->password);
-    }
+    struct bytes password = bytes_str(n->config.password ? n->config.password : "");
+    add_password(&a->password, password);
+    /* A client may or may not remove the final newline of a secret that it shares with the node. */
+    add_password(&a->password, input_trim(password));
     user_init(&a->rescue_user, NULL, UINT32_MAX - 1, BYTES(USERS_RESCUE));
     apply_rules(&a->rescue_user, BYTES("on audit=all ~* &* +@all"));
-    bool good = !n->config.callbacks.users_file || load_file(n, &row, error, error_size);
+    bool has_file = n->config.callbacks.users_file;
+    bool good = !has_file || load_file(n, &text, &row, error, error_size);
+    file_edits_init(n, has_file ? &(struct bytes){text.data, text.size} : NULL);
     auth_apply_users(n, buf_bytes(&row));
     audit_event(n, NULL, "start", NULL, 0);
     return good;
@@ -462,6 +462,7 @@ bool auth_init(struct node *n, char *error, size_t error_size)
 void auth_tick(struct node *n)
 {
     struct access *a = &n->access;
+    if (file_edits_have_work(n) && ring_is_confirmed(n)) file_edits_tick(n);
     if (a->epoch || !a->row.size || !n->ring.epoch || !node_every(n, &a->offer_at, 1000 * MS))
         return;
     ring_send_command(n, (struct bytes[]){BYTES("users"), buf_bytes(&a->row), BYTES("keep")}, 3,
@@ -471,6 +472,7 @@ void auth_tick(struct node *n)
 void auth_deinit(struct node *n)
 {
     acl_log_clear(n);
+    file_edits_free(n);
     users_release(n->access.users);
     user_deinit(&n->access.rescue_user);
     buf_deinit(&n->access.row);

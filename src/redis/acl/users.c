@@ -3,6 +3,8 @@
 #include "redis/internal/cluster_map_rows.h"
 #include "redis/command/follow.h"
 
+#define NO_BREAK_SPACE "\xc2\xa0"
+
 #define FAIL(...) (buf_printf(error, __VA_ARGS__), false)
 
 const uint32_t *users_categories(struct users *all)
@@ -115,6 +117,8 @@ static bool set_user(struct users *all, struct bytes name, struct bytes rules, s
 /* A misspelled denial would leave the command allowed. */
 static bool check_denials(struct bytes rules, struct buf *error)
 {
+    if (bytes_glob(BYTES("*" NO_BREAK_SPACE "-*"), rules, false))
+        return FAIL("A denial has become part of the rule before it; type the line again");
     for (struct bytes word; user_next_unknown_rule(&rules, &word);)
         if (word.data[word.data[0] == '('] == '-')
             return FAIL("The rule '%.*s' denies an unknown command; correct it, or remove it if "
@@ -138,30 +142,124 @@ static bool load_line(struct users *all, struct bytes line, struct map *named, s
     return true;
 }
 
+/* Adds the user of each line to `named`, by its id. */
+static bool load_lines(struct users *all, struct bytes text, struct map *named, struct buf *error)
+{
+    for (size_t number = 1; text.size; number++) {
+        struct bytes line = bytes_cut(&text, "\n");
+        if (load_line(all, line, named, error)) continue;
+        bool has_odd_space = bytes_glob(BYTES("*" NO_BREAK_SPACE "*"), line, false);
+        return FAIL(" (line %zu%s; no user was changed)", number,
+                    has_odd_space ? ", which has a no-break space" : "");
+    }
+    return true;
+}
+
 /* If the file does not mention `default`, that user stays unchanged. Redis would reset it to full
  * access without a password. */
 bool users_load(struct users *all, struct bytes text, struct buf *error)
 {
     struct map named = {0};
-    bool good = true;
-    for (size_t from = 0, at = 0, line = 1; good && from < text.size; at++) {
-        if (at < text.size && text.data[at] != '\n') continue;
-        good = load_line(all, bytes_of(text.data + from, at - from), &named, error) ||
-               FAIL(" (line %zu; no user was changed)", line);
-        from = at + 1;
-        line++;
-    }
+    bool good = load_lines(all, text, &named, error);
     for (uint32_t i = all->count; i-- > 1;)
         if (!map_get(&named, all->user[i]->id)) remove_user(all, all->user[i]);
     map_deinit(&named);
     return good;
 }
 
+/* ---- repeating the edit of a file ---- */
+
+bool users_have_same_rules(const struct user *a, const struct user *b)
+{
+    SCOPED_BUF first = {0};
+    SCOPED_BUF second = {0};
+    if (!a || !b) return false;
+    user_describe(a, &first);
+    user_describe(b, &second);
+    return bytes_equal(buf_bytes(&first), buf_bytes(&second));
+}
+
+static bool has_hash(const struct user *u, const uint8_t *hash)
+{
+    for (size_t at = 0; at < u->hashes.size; at += USER_HASH_SIZE)
+        if (memcmp(u->hashes.data + at, hash, USER_HASH_SIZE) == 0) return true;
+    return false;
+}
+
+/* Appends the rules that take from `u` each way to log in that the edit has removed. If there is
+ * one, the edit's new passwords replace it. */
+static void put_revocations(const struct user *u, const struct user *before,
+                            const struct user *after, struct buf *rules)
+{
+    size_t start = rules->size;
+    if (u->nopass && before->nopass && !after->nopass) buf_printf(rules, " resetpass");
+    for (size_t at = 0; at < u->hashes.size; at += USER_HASH_SIZE)
+        if (has_hash(before, u->hashes.data + at) && !has_hash(after, u->hashes.data + at))
+            buf_printf(rules, " !%.*s", USER_HASH_SIZE, u->hashes.data + at);
+    for (size_t at = 0; rules->size > start && at < after->hashes.size; at += USER_HASH_SIZE)
+        if (!has_hash(before, after->hashes.data + at))
+            buf_printf(rules, " #%.*s", USER_HASH_SIZE, after->hashes.data + at);
+    if (before->on && !after->on) buf_printf(rules, " off");
+}
+
+static bool edit_user(struct users *all, const struct user *before, const struct user *after,
+                      bool overrides, struct buf *error)
+{
+    SCOPED_BUF rules = {0};
+    struct bytes name = bytes_str(after->name);
+    const struct user *u = users_find(all, name);
+    if (users_have_same_rules(before, after)) return true;
+    if (overrides || users_have_same_rules(u, before)) {
+        if (!set_user(all, name, BYTES("reset"), error)) return false;
+        user_describe(after, &rules);
+    } else if (u && before) {
+        put_revocations(u, before, after, &rules);
+    }
+    return !rules.size || set_user(all, name, buf_bytes(&rules), error);
+}
+
+/* Ids are consecutive and never reused, so a gap above `last_id` is a deleted user. */
+static bool has_all_users_since(const struct users *all, uint32_t last_id)
+{
+    uint64_t count = 0;
+    for (uint32_t i = 0; i < all->count; i++) count += all->user[i]->id > last_id;
+    return last_id + count == all->last_id;
+}
+
+bool users_apply_edit(struct users *all, const struct users_edit *edit, struct buf *error)
+{
+    struct users *old = users_decode(edit->before), *new = users_decode(BYTES(""));
+    struct map named = {0};
+    bool may_create = has_all_users_since(all, edit->last_id);
+    bool good = load_lines(new, edit->after, &named, error);
+    for (uint32_t i = all->count; good && i-- > 1;) {
+        struct bytes name = bytes_str(all->user[i]->name);
+        if (users_find(old, name) && !users_find(new, name)) remove_user(all, all->user[i]);
+    }
+    for (uint32_t i = 0; good && i < new->count; i++) {
+        const struct user *after = new->user[i], *before = users_find(old, bytes_str(after->name));
+        bool creates = may_create && !before && !users_find(all, bytes_str(after->name));
+        if (map_get(&named, after->id))
+            good = edit_user(all, before, after, edit->is_only_file || creates, error);
+    }
+    map_deinit(&named);
+    users_release(old);
+    users_release(new);
+    return good;
+}
+
+/* ---- SYNOD MAP USERS ---- */
+
 static bool apply_change(struct users *all, const struct cmd_args *a, struct buf *error)
 {
     if (arg_is(a, 4, "set") && a->count == 7)
         return set_user(all, a->v[5], a->v[6], error) && user_check_names(a->v[6], error);
     if (arg_is(a, 4, "load") && a->count == 6) return users_load(all, a->v[5], error);
+    int64_t last_id;
+    if (arg_is(a, 4, "edit") && a->count == 9 && bytes_to_i64(a->v[7], &last_id))
+        return users_apply_edit(
+            all, &(struct users_edit){a->v[5], a->v[6], (uint32_t)last_id, arg_is(a, 8, "only")},
+            error);
     for (uint32_t i = 5; i < a->count && arg_is(a, 4, "del"); i++) {
         struct user *u = users_find(all, a->v[i]);
         if (u == all->user[0]) return FAIL("The 'default' user cannot be removed");

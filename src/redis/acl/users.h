@@ -52,6 +52,21 @@ const uint32_t *users_categories(struct users *all);
  * number to `error`. The table is then partly modified and must be discarded. */
 bool users_load(struct users *all, struct bytes text, struct buf *error);
 
+struct users_edit {
+    struct bytes before; /* the row of the former file */
+    struct bytes after;  /* the text of the present one */
+    uint32_t last_id;    /* of the cluster's table at a time when the former file was current */
+    bool is_only_file;   /* no other host has a file */
+};
+/* Repeats the edit of an ACL file on `all`. A user whose line is unchanged stays as it is.
+ *
+ * Unless is_only_file is set, the edit may be older than other changes. From a user that no longer
+ * matches its former line, it then only takes away the logins that it removes. It creates no user
+ * if one has come and gone since, because that may be the same. Fails like users_load. */
+bool users_apply_edit(struct users *all, const struct users_edit *edit, struct buf *error);
+/* Returns true if both users exist and have the same rules. */
+bool users_have_same_rules(const struct user *a, const struct user *b);
+
 /* Returns the user id that a forwarded request carries, so that the leader that runs it can check
  * permissions. Returns 0 if the user needs neither permission checks nor auditing. */
 static inline uint32_t users_request_id(const struct user *u)
@@ -70,8 +85,10 @@ static inline const struct user *users_by_request_id(const struct users *all, ui
 
 /* Implements the internal command that changes the user table:
  *
- *   SYNOD MAP USERS first <KEEP | SET name rules | DEL name ... | LOAD text>
+ *   SYNOD MAP USERS first <KEEP | SET name rules | DEL name ... | LOAD text |
+ *                          EDIT before after last-id <ONLY | SHARED>>
  *
+ * EDIT is users_apply_edit, and needs cluster version 28.
  * `first` is the initial row, used only if the cluster map has no user row yet. The change is
  * recorded as a change of cluster settings (map_change_end_with_epoch). */
 void map_users(struct view *v, const struct cmd_args *a, struct reply *out);

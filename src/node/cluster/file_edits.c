@@ -1,0 +1,333 @@
+#include "node/cluster/file_edits.h"
+#include "node/cluster/cluster.h"
+#include "node/core/hosts.h"
+#include "node/core/settings.h"
+#include "node/router/router.h"
+#include "base/array.h"
+#include "base/hash.h"
+#include "base/mem.h"
+#include "redis/acl/users.h"
+#include "ring/parameters.h"
+
+#include <stdio.h>
+
+constexpr uint64_t RETRY_NS = 1000 * MS;
+constexpr uint8_t USERS_EDIT_CLUSTER_VERSION = 28;
+
+struct file_contents {
+    struct buf users;    /* a row of redis/acl/users.h; empty without an ACL file */
+    struct buf settings; /* a list of ring/parameters.h */
+};
+
+struct file_edits {
+    struct file_contents recorded, present;
+    uint32_t last_user_id;  /* for struct users_edit; a part of the record */
+    bool has_cluster_users; /* this process has had a row of the map, not only its own */
+    struct buf users_text;  /* from which present.users was parsed */
+    struct buf loaded_text; /* of file_edits_note_users */
+    bool has_users_file, has_record, awaits_load;
+    bool users_are_pending, settings_are_pending;
+    uint64_t users_epoch; /* of the map with the pending edit; 0: not accepted yet */
+    bool is_sending, has_warned, has_checked_settings;
+    uint64_t retry_at;
+};
+
+static void replace(struct buf *b, struct bytes with)
+{
+    buf_clear(b);
+    buf_append_bytes(b, with);
+}
+
+/* Replaces *out with `row` as it would be after ACL LOAD of `text`, or empties it on failure. */
+static void load_onto(struct bytes row, struct bytes text, struct buf *out)
+{
+    SCOPED_BUF error = {0};
+    struct users *all = users_decode(row);
+    buf_clear(out);
+    if (users_load(all, text, &error)) users_encode(all, out);
+    users_release(all);
+}
+
+void file_edits_init(struct node *n, const struct bytes *users)
+{
+    struct file_edits *e = n->access.edits = mem_zalloc(sizeof *e);
+    struct parameter p;
+    struct setting_key key;
+    for (struct reader r = reader_of(n->config.startup_settings); parameters_next(&r, &p);)
+        if (setting_find(p.name, &key) && key.row->cluster_only)
+            parameters_append(&e->present.settings, p.name, p.value);
+    e->has_users_file = users;
+    if (users) {
+        replace(&e->users_text, *users);
+        load_onto(BYTES(""), *users, &e->present.users);
+    }
+    replace(&e->recorded.users, buf_bytes(&e->present.users));
+    replace(&e->recorded.settings, buf_bytes(&e->present.settings));
+}
+
+static bool would_delete_all_users(const struct file_edits *e)
+{
+    if (!e->users_are_pending || e->users_text.size) return false;
+    struct users *before = users_decode(buf_bytes(&e->recorded.users));
+    bool had_users = before->count > 1;
+    users_release(before);
+    return had_users;
+}
+
+bool file_edits_start(struct node *n, bool founds, char *error, size_t error_size)
+{
+    struct file_edits *e = n->access.edits;
+    if (would_delete_all_users(e)) {
+        snprintf(error, error_size,
+                 "the ACL file is empty, which would delete its users from the cluster; put its "
+                 "lines back, or add a comment line to confirm the deletion");
+        return false;
+    }
+    if (!e->has_record && founds) buf_clear(&e->recorded.settings);
+    if (!e->has_record || e->has_cluster_users) n->cluster.map.dirty = true;
+    e->has_checked_settings = !e->present.settings.size || n->config.lanes.self.index;
+    e->settings_are_pending =
+        !bytes_equal(buf_bytes(&e->recorded.settings), buf_bytes(&e->present.settings));
+    return true;
+}
+
+void file_edits_free(struct node *n)
+{
+    struct file_edits *e = n->access.edits;
+    if (!e) return;
+    struct buf *all[] = {&e->recorded.users,   &e->recorded.settings, &e->present.users,
+                         &e->present.settings, &e->users_text,        &e->loaded_text};
+    for (size_t i = 0; i < COUNT_OF(all); i++) buf_deinit(all[i]);
+    mem_free(e);
+    n->access.edits = nullptr;
+}
+
+/* ---- the record ---- */
+
+void file_edits_put_record(const struct node *n, struct buf *out)
+{
+    SCOPED_BUF record = {0};
+    buf_blob(&record, buf_bytes(&n->access.edits->recorded.users));
+    buf_blob(&record, buf_bytes(&n->access.edits->recorded.settings));
+    buf_u32(&record, n->access.edits->last_user_id);
+    buf_u64(out, hash64(buf_bytes(&record), n->identity.cluster));
+    buf_blob(out, buf_bytes(&record));
+}
+
+void file_edits_load_record(struct node *n, struct bytes stored)
+{
+    struct file_edits *e = n->access.edits;
+    struct reader outer = reader_of(stored);
+    uint64_t sum = reader_u64(&outer);
+    struct bytes record = reader_blob(&outer);
+    struct reader r = reader_of(record);
+    struct bytes users = reader_blob(&r), settings = reader_blob(&r);
+    uint32_t last_user_id = reader_u32(&r);
+    if (outer.bad || r.bad || hash64(record, n->identity.cluster) != sum) return;
+    replace(&e->recorded.users, users);
+    replace(&e->recorded.settings, settings);
+    e->last_user_id = last_user_id;
+    e->has_record = true;
+    e->users_are_pending = e->has_users_file && !bytes_equal(users, buf_bytes(&e->present.users));
+}
+
+/* ---- users ---- */
+
+static struct users_edit pending_edit(const struct node *n)
+{
+    const struct file_edits *e = n->access.edits;
+    return (struct users_edit){buf_bytes(&e->recorded.users), buf_bytes(&e->users_text),
+                               e->last_user_id, hosts_is_alone(n)};
+}
+
+static void record_users(struct node *n, const struct users *cluster)
+{
+    struct file_edits *e = n->access.edits;
+    replace(&e->recorded.users, buf_bytes(&e->present.users));
+    e->last_user_id = cluster->last_id;
+    e->users_are_pending = false;
+    n->cluster.map.dirty = true;
+}
+
+static void record_load_if_done(struct node *n, struct bytes row, const struct users *cluster)
+{
+    struct file_edits *e = n->access.edits;
+    SCOPED_BUF loaded = {0};
+    if (!e->awaits_load || !row.size) return;
+    load_onto(row, buf_bytes(&e->loaded_text), &loaded);
+    if (!bytes_equal(buf_bytes(&loaded), row)) return;
+    e->awaits_load = false;
+    load_onto(BYTES(""), buf_bytes(&e->loaded_text), &e->present.users);
+    record_users(n, cluster);
+}
+
+/* Returns true if this node's map has the pending edit. */
+static bool has_arrived(const struct node *n)
+{
+    const struct file_edits *e = n->access.edits;
+    return e->users_are_pending && e->users_epoch && n->access.epoch >= e->users_epoch;
+}
+
+/* Makes the node use the map's users without the edit that was pending. */
+static void refresh_users(struct node *n)
+{
+    SCOPED_BUF row = buf_copy(buf_bytes(&n->access.row));
+    n->hooks.cluster->users_changed(n, buf_bytes(&row));
+}
+
+void file_edits_note_users(struct node *n, struct bytes text)
+{
+    struct file_edits *e = n->access.edits;
+    replace(&e->loaded_text, text);
+    e->awaits_load = true;
+    /* A pending edit ends only when a new row replaces the users that have it. */
+    if (!e->users_are_pending) record_load_if_done(n, buf_bytes(&n->access.row), n->access.users);
+}
+
+struct users *file_edits_decode_users(struct node *n, struct bytes row)
+{
+    struct file_edits *e = n->access.edits;
+    SCOPED_BUF error = {0};
+    struct users *all = users_decode(row);
+    if (!e->users_are_pending && !e->has_cluster_users) e->last_user_id = all->last_id;
+    e->has_cluster_users = n->access.epoch;
+    record_load_if_done(n, row, all);
+    if (has_arrived(n)) record_users(n, all);
+    if (!e->users_are_pending) return all;
+    struct users_edit edit = pending_edit(n);
+    /* After a failure, group 0 reports the same error. The deletions have been applied. */
+    (void)users_apply_edit(all, &edit, &error);
+    return all;
+}
+
+/* Returns true if group 0 has accepted the command. */
+static bool end_sending(struct node *n, struct parsed_reply result)
+{
+    struct file_edits *e = n->access.edits;
+    e->is_sending = false;
+    if (result.type != REPLY_TYPE_ERROR) return true;
+    if (e->has_warned || failure_is_transient(result.failure)) return false;
+    node_log(n, LOG_LEVEL_WARN,
+             "cannot apply the edit of this node's files to the cluster: %.*s; retrying",
+             (int)result.bytes.size, (const char *)result.bytes.data);
+    e->has_warned = true;
+    return false;
+}
+
+static void on_users_reply(void *ctx, struct parsed_reply result)
+{
+    struct node *n = ctx;
+    struct parsed_reply epoch;
+    if (!end_sending(n, result) || !reply_parse_next(&result, &epoch)) return;
+    n->access.edits->users_epoch = (uint64_t)epoch.number;
+    node_schedule_tick(n, 0);
+    node_log(n, LOG_LEVEL_INFO, "applied the edit of this node's ACL file to the cluster's users");
+}
+
+static void send_users(struct node *n)
+{
+    char last_id[REPLY_I64_MAX];
+    struct users_edit edit = pending_edit(n);
+    struct bytes words[] = {BYTES("users"),
+                            n->access.epoch ? BYTES("") : buf_bytes(&n->access.row),
+                            BYTES("edit"),
+                            edit.before,
+                            edit.after,
+                            bytes_of(last_id, reply_format_i64(last_id, edit.last_id)),
+                            bytes_str(edit.is_only_file ? "only" : "shared")};
+    n->access.edits->is_sending = true;
+    router_send_args(n, 0, "synod|map", words, COUNT_OF(words), on_users_reply, n);
+}
+
+/* ---- settings ---- */
+
+static bool has_entry(struct bytes list, struct parameter p)
+{
+    struct bytes value;
+    return parameters_find(list, p.name, &value) && bytes_equal(value, p.value);
+}
+
+static void record_settings(struct node *n)
+{
+    struct file_edits *e = n->access.edits;
+    replace(&e->recorded.settings, buf_bytes(&e->present.settings));
+    e->settings_are_pending = false;
+    n->cluster.map.dirty = true;
+}
+
+static void on_settings_reply(void *ctx, struct parsed_reply result)
+{
+    struct node *n = ctx;
+    if (!end_sending(n, result)) return;
+    record_settings(n);
+    n->access.edits->has_checked_settings = true; /* this node's map may not have them yet */
+}
+
+/* A value from CONFIG SET overrides a file, as it does for all other settings. */
+static void send_settings(struct node *n)
+{
+    struct file_edits *e = n->access.edits;
+    SCOPED_BUF set = {0};
+    SCOPED_BUF removed = {0};
+    struct bytes before = buf_bytes(&e->recorded.settings), after = buf_bytes(&e->present.settings),
+                 cluster = buf_bytes(&n->cluster.settings->cluster), value;
+    struct parameter p;
+    for (struct reader r = reader_of(after); parameters_next(&r, &p);)
+        if (!has_entry(before, p) && (!parameters_find(cluster, p.name, &value) ||
+                                      has_entry(before, (struct parameter){p.name, value})))
+            parameters_append(&set, p.name, p.value);
+    for (struct reader r = reader_of(before); parameters_next(&r, &p);)
+        if (!parameters_find(after, p.name, &value) && has_entry(cluster, p))
+            parameters_append(&removed, p.name, BYTES(""));
+    if (!set.size && !removed.size) return record_settings(n);
+    e->is_sending = true;
+    router_send_args(n, 0, "synod|map",
+                     (struct bytes[]){BYTES("config"), buf_bytes(&set), buf_bytes(&removed)}, 3,
+                     on_settings_reply, n);
+}
+
+static void warn_of_other_settings(struct node *n)
+{
+    struct file_edits *e = n->access.edits;
+    struct parameter p;
+    struct setting_key key;
+    e->has_checked_settings = true;
+    for (struct reader r = reader_of(buf_bytes(&e->present.settings)); parameters_next(&r, &p);) {
+        if (!setting_find(p.name, &key)) continue;
+        struct bytes value = settings_lookup(n, key.row, p.name);
+        if (bytes_equal(value, p.value)) continue;
+        node_log(n, LOG_LEVEL_WARN,
+                 "%s is '%.*s' in this node's options, but the cluster's value '%.*s' stays in "
+                 "force; change it with `synod set`, or correct the option",
+                 key.name, (int)p.value.size, (const char *)p.value.data, (int)value.size,
+                 (const char *)value.data);
+    }
+}
+
+static bool must_send_users(const struct node *n)
+{
+    const struct file_edits *e = n->access.edits;
+    return e->users_are_pending && !e->users_epoch &&
+           n->ring.cluster_version >= USERS_EDIT_CLUSTER_VERSION;
+}
+
+bool file_edits_have_work(const struct node *n)
+{
+    const struct file_edits *e = n->access.edits;
+    return n->lifecycle.active && !e->is_sending &&
+           (has_arrived(n) || must_send_users(n) || e->settings_are_pending ||
+            !e->has_checked_settings);
+}
+
+void file_edits_tick(struct node *n)
+{
+    struct file_edits *e = n->access.edits;
+    if (has_arrived(n)) refresh_users(n);
+    if (must_send_users(n) || e->settings_are_pending) {
+        if (!node_due(n, e->retry_at)) return;
+        e->retry_at = n->now + RETRY_NS;
+        must_send_users(n) ? send_users(n) : send_settings(n);
+    } else if (!e->has_checked_settings) {
+        warn_of_other_settings(n);
+    }
+}

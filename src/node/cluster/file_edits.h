@@ -1,0 +1,42 @@
+/* Carries the edits of a node's files into the cluster map, at the node's next start.
+ *
+ * The map stores the users, and the settings that must be the same everywhere, such as maxmemory. A
+ * node's files can state both, but may be outdated: loading them at each start would bring back a
+ * deleted user. A node therefore keeps a *record* of what its files said, and applies only the
+ * difference. A node without a record takes its files as unchanged, unless it founds the cluster.
+ *
+ * The record is saved in the same file as the map (map_sync.c), and advances only after group 0 has
+ * accepted the edit. Until then the node applies an edit of the users to its own copy, so a removed
+ * user can never log in on it.
+ *
+ * Threading: event loop only. */
+#ifndef SYNOD_NODE_CLUSTER_FILE_EDITS_H
+#define SYNOD_NODE_CLUSTER_FILE_EDITS_H
+
+#include "base/buf.h"
+
+struct node;
+struct users;
+
+/* Call it before the map is loaded. `users` is the valid text of the ACL file, with hashes in place
+ * of passwords, or nullptr if the node has no such file. */
+void file_edits_init(struct node *n, const struct bytes *users);
+/* Call it after the map is loaded. `founds` is true if this start creates an empty cluster.
+ * Returns false with a message if the ACL file has been emptied, as a failed copy leaves it. */
+[[nodiscard]] bool file_edits_start(struct node *n, bool founds, char *error, size_t error_size);
+/* Call file_edits_tick in each tick in which there is work and the map is confirmed. */
+[[nodiscard]] bool file_edits_have_work(const struct node *n);
+void file_edits_tick(struct node *n);
+void file_edits_free(struct node *n);
+
+/* Append and load the record (docs/internals/formats.md). A damaged one is ignored. */
+void file_edits_put_record(const struct node *n, struct buf *out);
+void file_edits_load_record(struct node *n, struct bytes stored);
+
+/* Notes that ACL LOAD has read this text, or that ACL SAVE has written it. The text enters the
+ * record once the cluster's users match it. */
+void file_edits_note_users(struct node *n, struct bytes text);
+/* Returns the users of a new row of the map as users_decode does, with any pending edit. */
+[[nodiscard]] struct users *file_edits_decode_users(struct node *n, struct bytes row);
+
+#endif
