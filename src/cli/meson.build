@@ -4,7 +4,7 @@ cli_sources = files(
   'client.c',
   'local/cluster.c', 'local/cluster_secure.c', 'local/process.c', 'options.c', 'progress.c',
   'request.c', 'retry_client.c', 'server/addresses.c', 'server/cgroup.c',
-  'server/config.c', 'server/directives.c', 'server/redis_conf.c', 'server/logger.c', 'suggest.c',
+  'server/config.c', 'server/ambiguity.c', 'server/directives.c', 'server/redis_conf.c', 'server/logger.c', 'suggest.c',
   'table.c', 'terminal.c')
 cli_dependencies = [base_dep, reply_parse_dep, jansson, ssl, crypto, utf8proc]
 cli_lib = static_library('synod_cli', cli_sources, include_directories: inc, dependencies: cli_dependencies)

@@ -1,16 +1,19 @@
 /* The option parser. */
 #include "cli/options.h"
 
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "cli/terminal.h"
 
 #include <jansson.h>
+#include <limits.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <unistd.h>
 
 #define MESSAGE_SIZE 8192
 #define LABEL_SIZE   512 /* An option's name. */
@@ -187,6 +190,42 @@ static int list_add(const char *command, const char *label, const struct option 
     return EXIT_DONE;
 }
 
+static bool takes_path(const struct option *o)
+{
+    return o->value && (strcmp(o->value, "DIR") == 0 || strcmp(o->value, "FILE") == 0 ||
+                        strcmp(o->value, "TARGET") == 0);
+}
+
+/* Config files, service managers and container runtimes pass on what a shell would have removed or
+ * expanded. A node would create such a path, and serve an empty database from it. */
+static int path_check(const char *command, const char *label, const char *path)
+{
+    static const struct {
+        const char *pattern, *what;
+    } mistakes[] = {{"~*", "a ~, which only a shell expands"},
+                    {"*$[{(A-Za-z_]*", "a variable, which only a shell expands"},
+                    {"*[ \t]#*", "a comment"},
+                    {"[\"']*", "quotes"},
+                    {"[ \t]*", "a blank at its start"},
+                    {"*[ \t;,]", "a blank or a separator at its end"}};
+    char start[PATH_MAX];
+    if (strstr(path, "://")) return EXIT_DONE;
+    /* Each missing directory is checked, because the name of an existing one is intended. */
+    for (size_t end = 0, missing = 0; path[end];) {
+        end += 1 + strcspn(path + end + 1, "/");
+        snprintf(start, sizeof start, "%.*s", (int)end, path);
+        if (access(start, F_OK) == 0) missing = end;
+        for (size_t i = 0; i < COUNT_OF(mistakes); i++)
+            if (bytes_glob(bytes_str(mistakes[i].pattern), bytes_of(path + missing, end - missing),
+                           false))
+                return cli_usage(command,
+                                 "%s has %s: '%s'; write the path alone and in full, or create "
+                                 "'%s' first if that is its name",
+                                 label, mistakes[i].what, path, start);
+    }
+    return EXIT_DONE;
+}
+
 int option_set(const char *command, const char *label, const struct option *o, const char *value)
 {
     char host[256];
@@ -194,6 +233,7 @@ int option_set(const char *command, const char *label, const struct option *o, c
     if (o->given) *o->given = true;
     if (o->kind != OPTION_FLAG && (!value || !*value))
         return cli_usage(command, "%s needs a value", label);
+    if (takes_path(o) && path_check(command, label, value) != EXIT_DONE) return EXIT_USAGE;
 
     switch (o->kind) {
     case OPTION_FLAG: return flag_set(command, label, o, value);

@@ -11,7 +11,7 @@ import subprocess
 import sys
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import Conn, Err, Skip, encode, expect, free_ports, main, refused, scenario, until
+from harness import Conn, Err, Skip, encode, expect, free_ports, main, refused, require_extension, scenario, until
 
 DEBIAN_FILE = "/etc/redis/redis.conf"
 
@@ -65,14 +65,13 @@ def directives_for_addresses_users_and_files_take_effect(env):
         loglevel warning
         databases 2
         timeout 77
-        maxmemory 1
         enable-debug-command local
         user default on nopass sanitize-payload ~* &* +@all
         user ann on >sesame ~a* +get
         """)
     process, k = start(env, port, conf)
     expect(k.do("SET", "a", 1) == b"OK" and k.do("CONFIG", "GET", "dir") == [b"dir", env.dir.encode()])
-    for name, value in (("timeout", b"77"), ("databases", b"2"), ("maxmemory", b"0"), ("loglevel", b"warning")):
+    for name, value in (("timeout", b"77"), ("databases", b"2"), ("loglevel", b"warning")):
         expect(k.do("CONFIG", "GET", name)[1] == value, name)
     expect(k.do("DEBUG", "SLEEP", 0) == b"OK")
     with Conn(("127.0.0.2", port)) as ann:
@@ -97,6 +96,49 @@ def acl_users_defines_several_users_and_refuses_an_empty_password(env):
     _, k = start(env, port, "--dir", env.dir, "--acl-users", users + "sesame")
     expect(k.do("CONFIG", "SET", "timeout", 5).startswith("NOPERM"))
     expect(k.do("AUTH", "admin", "sesame") == b"OK" and k.do("CONFIG", "SET", "timeout", 5) == b"OK")
+
+
+@scenario(backends=("epoll",))
+def the_limit_of_a_cache_applies_until_config_set_overrides_it(env):
+    port = free_ports(1)
+
+    def restart(process, limit):
+        if process:
+            process.send_signal(signal.SIGTERM)
+            process.wait(30)
+        return start(env, port, write(f"{env.dir}/redis.conf", f"dir {env.dir}\nbind 127.0.0.1\nlogfile log\n{limit}"))
+
+    def await_limit(k, size, policy):
+        until(20, f"the limit is {size}", lambda: [k.do("CONFIG", "GET", name)[1] for name in ("maxmemory", "maxmemory-policy")] == [size, policy])
+
+    process, k = restart(None, "maxmemory 5mb\nmaxmemory-policy allkeys-lru")
+    await_limit(k, b"5242880", b"allkeys-lru")
+    process, k = restart(process, "maxmemory 6mb")
+    await_limit(k, b"6291456", b"noeviction")
+    expect(k.do("CONFIG", "SET", "maxmemory", 7000000) == b"OK")
+    process, k = restart(process, "maxmemory 8mb")
+    until(20, "the log names the difference", lambda: "the cluster's value '7000000' stays in force" in read(f"{env.dir}/log"))
+    await_limit(k, b"7000000", b"noeviction")
+
+
+@scenario(backends=("epoll",))
+def a_search_setting_that_would_change_results_is_refused(env):
+    require_extension("search")
+    refused([env.synod, "check", write(f"{env.dir}/redis.conf", "search-default-dialect 2")], "redis.conf:1", "add DIALECT", status=2)
+
+
+@scenario(backends=("epoll",))
+def a_restart_deletes_a_removed_user_but_refuses_an_emptied_file(env):
+    port, users = free_ports(1), f"{env.dir}/users.acl"
+    options = ["--dir", env.dir, "--aclfile", users]
+    for text, reply in ("user stays on >a\nuser leaves on >a ~* +set", "OK"), ("\ufeffuser stays on >a\r\n", "WRONGPASS"):
+        write(users, text)
+        process, k = start(env, port, *options)
+        expect(reply in str(k.do("AUTH", "leaves", "a")) and k.do("SET", "a", 1) == b"OK" and k.do("AUTH", "stays", "a") == b"OK")
+        process.send_signal(signal.SIGTERM)
+        process.wait(30)
+    write(users, "\n")
+    refused([env.synod, "server", *options, "--port", str(port)], "the ACL file is empty")
 
 
 @scenario(backends=("epoll",))

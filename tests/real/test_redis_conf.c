@@ -5,6 +5,7 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 struct parsed {
@@ -116,7 +117,7 @@ TEST(harmless_values_that_redis_accepts_cause_only_a_warning)
     assert_non_null(strstr(o->redis.warning, "requirepass is empty"));
     assert_null(accepted("requirepass ''", "redis.conf --requirepass x")->redis.warning);
 
-    o = accepted("loadmodule /m/rejson.so\nsearch-timeout 9",
+    o = accepted("loadmodule /m/rejson.so\nsearch-timeout 900",
                  "redis.conf --loadmodule redisearch.so MAXSEARCHRESULTS 10000");
     assert_non_null(strstr(o->redis.warning, "built in"));
 }
@@ -139,6 +140,16 @@ TEST(unsafe_unknown_and_malformed_directives_are_refused)
         {"loadmodule /m.so", "no modules"},
         {"sentinel monitor m 10.0.0.1 6379 2", "Sentinel"},
         {"tls-ca-cert-dir /etc/ssl/certs", "tls-ca-cert-file"},
+        {"acl-pubsub-default allchannels", "&*"},
+        {"cluster-announce-ip 192.0.2.1", "--announce"},
+        {"locale-collate de_DE", "SORT"},
+        {"bf-error-rate 0.0001", "BF.RESERVE"},
+        {"stream-idmp-duration 3600", "XCFGSET"},
+        {"loadmodule redisearch.so MAXSEARCHRESULTS 1 DEFAULT_DIALECT 2", "'DEFAULT_DIALECT'"},
+        {"maxmemory much", "maxmemory cannot be 'much'"},
+        {"requirepass ${PASSWORD}", "redis.conf:1: requirepass has a variable"},
+        {"user app on >$APP_PASSWORD", "has a variable"},
+        {"dir ~/redis", "only a shell expands"},
         {"requirepas x", "did you mean 'requirepass'"},
         {"requirepass a b", "takes one value"},
         {"requirepass \"a", "unbalanced quotes"},
@@ -216,8 +227,76 @@ TEST(one_warning_lists_each_ignored_directive_once)
     const struct server_options *o = accepted("save 1 1\nmaxmemory 1gb\nsave 2 2\nappendonly yes\n"
                                               "maxmemory-policy allkeys-lru\ntimeout 5",
                                               "redis.conf --appendfsync no");
-    assert_non_null(strstr(o->redis.warning, ": maxmemory, save, maxmemory-policy, appendfsync; "));
-    assert_false(parameters_find(o->startup_settings, BYTES("maxmemory"), &(struct bytes){0}));
+    assert_non_null(strstr(o->redis.warning, ": save, appendfsync; "));
+    assert_true(has_setting(o, "maxmemory", "1073741824"));
+}
+
+TEST(the_defaults_in_the_stock_file_of_a_later_redis_are_accepted)
+{
+    (void)accepted("backupdirname backupdir\nbackup-sealed-ttl 0\noff-cpu-tracking yes\n"
+                   "hash-min-template-entries 0\nhash-rdb-load-template-disassembly-threshold 0\n"
+                   "locale-collate \"\"\nacl-pubsub-default resetchannels",
+                   "redis.conf");
+}
+
+TEST(an_ambiguous_line_is_refused_with_its_number)
+{
+    static const char *const cases[][2] = {
+        {"data /d  # on the SSD", "comment"},
+        {"data /d\t#SSD", "comment"},
+        {"zone east ; rack 1", "comment"},
+        {"zone east // rack 1", "comment"},
+        {"requirepass # sesame", "comment"},
+        {"data \"/d\" # SSD", "closing quote"},
+        {"requirepass 'a' # not 'sesame'", "closing quote"},
+        {"requirepass \"sesame", "closing quote"},
+        {"requirepass “sesame”", "curly"},
+        {"requirepass sesame\u00a0", "invisible"},
+        {"requirepass\u00a0sesame", "invisible"},
+        {"requirepass=sesame", "'='"},
+        {"requirepass = sesame", "'='"},
+        {"requirepass $PASSWORD", "variable"},
+        {"data /mnt/${DISK}/d", "variable"},
+        {"data $HOME/d", "variable"},
+        {"data ~/d", "~"},
+        {"data /d;", "separator"},
+        {"backup-retention-seconds 6M", "months"},
+        {"backup-retention-seconds 6m", "months"},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        char file[128];
+        snprintf(file, sizeof file, "# a comment\r\n%s\r\n", cases[i][0]);
+        const struct parsed *p = parse(file, "--data d --config redis.conf");
+        if (p->status != EXIT_USAGE || !strstr(p->error, "redis.conf:2: ") ||
+            !strstr(p->error, cases[i][1]) || strstr(p->error, "sesame"))
+            fail_msg("%s: %s", cases[i][0], p->error);
+    }
+    static const char *const flags[] = {"--data=~/d", "--data /d\t#\tSSD", "--data \"/d\"",
+                                        "--data d --backup-target $NFS/b"};
+    for (size_t i = 0; i < sizeof flags / sizeof *flags; i++)
+        assert_int_equal(parse("", flags[i])->status, EXIT_USAGE);
+}
+
+TEST(unusual_values_that_have_one_meaning_are_accepted)
+{
+    static const char *const cases[][2] = {
+        {"requirepass a#b;c=", "a#b;c="},
+        {"requirepass $2y$10$aB", "$2y$10$aB"},
+        {"requirepass \"a # ${b}\"", "a # ${b}"},
+        {"requirepass \"\"a\"", "\"a"},
+        {"\ufeffrequirepass sésame ouvre-toi\r\n", "sésame ouvre-toi"},
+        {"# old\rrequirepass a\r", "a"},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++)
+        assert_string_equal(accepted(cases[i][0], "--data d --config redis.conf")->password,
+                            cases[i][1]);
+    (void)accepted("user a on #2bd806c97f0e00af1a1fc3328fa763a9269723c8db8fac4f93af71db186d6e90\n"
+                   "encryption-key-command \"/my tool\" ${KEY} # production",
+                   "--data d --config redis.conf");
+    assert_int_equal(mkdir("~$x #", 0700), 0);
+    const struct parsed *p = parse("data \"~$x #/d\"", "--config redis.conf");
+    assert_int_equal(rmdir("~$x #"), 0);
+    assert_int_equal(p->status, EXIT_DONE);
 }
 
 TEST(redis_directives_never_open_the_peer_port_without_a_secret)

@@ -1,6 +1,8 @@
 #include "cli/server/directives.h"
+#include "cli/server/ambiguity.h"
 #include "base/array.h"
 #include "base/mem.h"
+#include "base/input.h"
 
 #include <ctype.h>
 #include <errno.h>
@@ -106,10 +108,8 @@ static const char *split_redis(const char *rest, struct arguments *a)
     return a->joined.size && memchr(a->joined.data, 0, a->joined.size) ? "has a NUL byte" : NULL;
 }
 
-static void split_synod(const char *rest, struct arguments *a)
+static void split_synod(struct bytes value, struct arguments *a)
 {
-    struct bytes value = bytes_str(rest + strspn(rest, BLANKS));
-    while (value.size && strchr(BLANKS, value.data[value.size - 1])) value.size--;
     if (!value.size) return;
     if (value.size >= 2 && strchr("\"'", value.data[0]) &&
         value.data[value.size - 1] == value.data[0])
@@ -162,39 +162,28 @@ static int read_line(struct reading *r, enum directive_source source, const char
 {
     char label[LABEL_SIZE];
     struct arguments a = {0};
-    const char *wrong = NULL;
     line += strspn(line, BLANKS);
     if (!*line || *line == '#') return EXIT_DONE;
     struct bytes name = bytes_of(line, strcspn(line, BLANKS));
+    struct bytes value = bytes_str(line + name.size + strspn(line + name.size, BLANKS));
+    while (value.size && strchr(BLANKS, value.data[value.size - 1])) value.size--;
+    /* Such a name may include the value, which an error must not show. */
+    if (ambiguity_has_invisible(name) || memchr(name.data, '=', name.size))
+        return cli_usage(r->command,
+                         "%s:%d: the name has '=' or an invisible character; write the name, a "
+                         "space and the value",
+                         path, number);
     snprintf(label, sizeof label, "%s:%d: %.*s", path, number, (int)name.size, line);
-    if (source == DIRECTIVE_REDIS_FILE)
+    const char *wrong = source == DIRECTIVE_REDIS_FILE ? ambiguity_in_redis_file(value)
+                                                       : ambiguity_in_synod_file(value);
+    if (bytes_equal_nocase(name, "encryption-key-command")) wrong = NULL; /* a shell reads it */
+    if (source == DIRECTIVE_SYNOD_FILE)
+        split_synod(value, &a);
+    else if (!wrong)
         wrong = split_redis(line + name.size, &a);
-    else
-        split_synod(line + name.size, &a);
     if (!wrong) return deliver(r, (struct directive){source, .label = label}, name, &a);
     buf_deinit(&a.joined);
     return cli_usage(r->command, "%s %s", label, wrong);
-}
-
-/* Reads the whole file into `text`, followed by a NUL. */
-static int load_file(const char *path, struct buf *text)
-{
-    FILE *in = fopen(path, "re");
-    if (!in) return cli_fail("cannot read the config file %s: %s", path, strerror(errno));
-    size_t size;
-    do {
-        size = fread(buf_reserve(text, 4096), 1, 4096, in);
-        text->size += size;
-    } while (size && text->size <= FILE_BYTES_MAX);
-    int error = ferror(in) ? errno : 0;
-    fclose(in);
-    if (error) return cli_fail("cannot read the config file %s: %s", path, strerror(error));
-    if (text->size > FILE_BYTES_MAX)
-        return cli_fail("the config file %s is larger than 1 MiB; check the path", path);
-    if (memchr(text->data, 0, text->size))
-        return cli_fail("the config file %s is not a text file; check the path", path);
-    buf_u8(text, 0);
-    return EXIT_DONE;
 }
 
 static int read_file(struct reading *r, enum directive_source source, const char *path)
@@ -205,7 +194,8 @@ static int read_file(struct reading *r, enum directive_source source, const char
                          "more than %d config files are included; does %s include itself?",
                          FILES_MAX, path);
     buf_append(&r->reader->text->config_files, path, strlen(path) + 1);
-    int status = load_file(path, &text), number = 1;
+    int result = input_read(path, FILE_BYTES_MAX, &text), status = EXIT_DONE, number = 1;
+    if (result) return cli_fail("cannot read the config file %s: %s", path, input_error(result));
     for (char *line = (char *)text.data; line && status == EXIT_DONE; number++) {
         char *end = strchr(line, '\n');
         if (end) *end = 0;

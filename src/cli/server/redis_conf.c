@@ -64,6 +64,10 @@ static const char quorum_remedy[] =
     "a single node would accept writes without any replica; run three nodes, whose majority stores "
     "every write, and remove the directive";
 
+static const char announce_remedy[] = "clients would get another address; use --announce HOST:PORT";
+static const char filter_remedy[] = "new filters would have other properties; use BF.RESERVE";
+static const char token_remedy[] = "streams would keep other tokens; use XCFGSET";
+
 static const struct refusal {
     const char *name;
     const char *harmless; /* a value that requests nothing, or NULL */
@@ -86,22 +90,39 @@ static const struct refusal {
     {"tls-ca-cert-dir", "",
      "certificates would not be verified against these authorities; concatenate them into one "
      "file for tls-ca-cert-file"},
+    {"acl-pubsub-default", "resetchannels",
+     "users would lack their channels; give each user the rule &* instead"},
+    {"cluster-announce-ip", "", announce_remedy},
+    {"cluster-announce-hostname", "", announce_remedy},
+    {"cluster-announce-port", "0", announce_remedy},
+    {"cluster-announce-tls-port", "0", announce_remedy},
+    {"import-mode", "no", "keys would still expire; copy the data with `synod migrate`"},
+    {"locale-collate", "", "SORT would compare bytes; remove the directive if that order suffices"},
+    {"bf-error-rate", "0.01", filter_remedy},
+    {"bf-expansion-factor", "2", filter_remedy},
+    {"bf-initial-size", "100", filter_remedy},
+    {"stream-idmp-duration", "100", token_remedy},
+    {"stream-idmp-maxsize", "100", token_remedy},
+    {"search-default-scorer", "BM25STD", "searches would rank otherwise; add SCORER to each query"},
+    {"search-ext-load", "", "its scorers and expanders would be missing; remove the directive"},
+    {"search-min-stem-len", "4", "other words would be stemmed; remove the directive"},
 };
 
-/* Patterns for the directives of Redis 8.8 and Valkey 9.1 that have no meaning in synod, besides
+/* Patterns for the directives of Redis 8.12 and Valkey 9.1 that have no meaning in synod, besides
  * those in node/core/setting_inert.c. */
 static const char ignored_patterns[] =
-    "acl-pubsub-default active-defrag-* always-show-logo aof[-_]* append* array-* bgsave?cpulist "
+    "active-defrag-* always-show-logo aof[-_]* append* array-* bgsave?cpulist "
+    "backup-sealed-ttl backupdirname hash-*-template-* off-cpu-tracking "
     "bind-source-addr bio?cpulist cluster-* commandlog-* crash-* daemonize dbfilename disable-thp "
     "dual-channel-replication-enabled enable-debug-assert enable-module-command "
     "enable-protected-configs events-per-io-thread extended-redis-compatibility gopher-enabled "
-    "hash-seed hide-user-data-from-log ignore-warnings import-mode io-threads-do-reads "
-    "key-memory-histograms list-max-ziplist-* locale-collate log-timestamp-format lookahead "
+    "hash-seed hide-user-data-from-log ignore-warnings io-threads-do-reads "
+    "key-memory-histograms list-max-ziplist-* log-timestamp-format lookahead "
     "lua-replicate-commands masterauth masteruser max-new-* maxmemory-clients mptcp "
     "no-appendfsync-on-rewrite oom-score-adj* prefetch-batch-max-size primaryauth primaryuser "
     "proc-title-template propagation-error-behavior proto-max-bulk-len rdb* rdma-* repl-* "
     "replica-* sanitize-dump-payload server?cpulist set-proc-title shutdown-* slave-* "
-    "slot-migration-* slowlog-entry-* socket-mark-id stream-idmp-* supervised syslog-* tcp-backlog "
+    "slot-migration-* slowlog-entry-* socket-mark-id supervised syslog-* tcp-backlog "
     "tls-auto-reload-interval tls-client-* tls-dh-params-file tls-session-* vset-* "
     "bf-* cf-* json.* search[-.]* ts-* "; /* these belong to modules */
 
@@ -178,11 +199,12 @@ static int apply_setting(struct redis_conf *r, const struct directive *d,
     struct buf one = {0}, why = {0};
     char text[NUMBER_SIZE];
     int status = EXIT_DONE;
-    if (!key->row->help || key->row->cluster_only) return ignore(r, d);
+    /* A setting without effect has a remedy if some of its values would change results. */
+    if (!key->row->help && !key->row->remedy) return ignore(r, d);
     if (d->count != 1) return cli_usage(r->command, "%s needs one value", d->label);
     warn_if_repeated(r, d);
     const char *value = d->value;
-    if (key->row->kind == SETTING_INTEGER && key->row->max)
+    if (key->row->help && key->row->kind == SETTING_INTEGER && key->row->max)
         value =
             capped(r, d, key->row->max, key->row == &setting_table[SETTING_SCRIPT_TIME_MS], text);
     if (setting_append(key, bytes_str(value), &one, &why))
@@ -281,6 +303,23 @@ static bool loads_built_in_module(const struct directive *d)
     return false;
 }
 
+/* Redis Stack passes these two limits, and they only turn results into errors. */
+static int load_built_in_module(struct redis_conf *r, const struct directive *d)
+{
+    struct bytes rest = bytes_str(d->value);
+    (void)bytes_cut(&rest, " ");
+    for (; rest.size; (void)bytes_cut(&rest, " ")) {
+        struct bytes name = bytes_cut(&rest, " ");
+        if (!bytes_equal_nocase(name, "maxsearchresults") &&
+            !bytes_equal_nocase(name, "maxaggregateresults"))
+            return cli_usage(r->command,
+                             "%s has the argument '%.*s', which would be lost, because the module "
+                             "is built in; remove it, or write it as a search- directive",
+                             d->label, (int)name.size, (const char *)name.data);
+    }
+    return ignore(r, d);
+}
+
 static int apply_option(struct redis_conf *r, const struct directive *d, const struct option *o)
 {
     char text[NUMBER_SIZE];
@@ -333,7 +372,7 @@ int redis_conf_apply(void *redis_conf, const struct directive *d)
         return option_set(r->command, d->label,
                           &(struct option){d->name, OPTION_FLAG, &r->tls_replication}, d->value);
     if (o) return apply_option(r, d, o);
-    if (loads_built_in_module(d)) return ignore(r, d);
+    if (loads_built_in_module(d)) return load_built_in_module(r, d);
     for (const struct refusal *f = refusals; f < refusals + sizeof refusals / sizeof *f; f++) {
         if (!is(d, f->name)) continue;
         if (has_value(d, f->harmless)) return EXIT_DONE;
@@ -424,8 +463,6 @@ static void finish_settings(struct redis_conf *r)
 static void finish_warning(struct redis_conf *r)
 {
     static const char *const notes[][2] = {
-        {"maxmemory*", "one node's file must not limit or evict the cluster's data, so use CONFIG "
-                       "SET for maxmemory and its policy"},
         {"append*", "every write is durable before its reply"},
         {"save", "synod writes no dump files, so use `synod export` for backups"},
         {"loadmodule", "JSON and search are built in"},

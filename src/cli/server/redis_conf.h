@@ -4,7 +4,7 @@
  * - a server option (config.c), or the startup value of a cluster-wide setting; a number that Redis
  *   accepts but that exceeds synod's range is lowered, with a warning;
  * - ignored, because it has no meaning in synod; one warning lists all of these;
- * - refused, because ignoring it would expose or lose data;
+ * - refused, because ignoring it would change results, or expose or lose data;
  * - unknown, which is an error, because it may be a misspelled password or address. */
 #ifndef SYNOD_CLI_SERVER_REDIS_CONF_H
 #define SYNOD_CLI_SERVER_REDIS_CONF_H
