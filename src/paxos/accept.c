@@ -230,6 +230,7 @@ void leader_propose(struct step_ctx *t, const struct paxos_event *ev)
         px->chain = (struct paxos_id){e.position, e.origin};
     }
     log_window_accept(t, &e, px->chosen);
+    log_window_at(px, e.position)->read_seq = ev->seq;
     px->streamed = px->last;
     stream_all(t);
     if (MUTANT(own_vote_early)) leader_advance(t);
@@ -311,7 +312,12 @@ void leader_advance(struct step_ctx *t)
     ASSERT(chosen <= px->streamed);
     px->busy_at = px->quorum_at = t->now;
     bool adopted = px->config_at && log_window_entry(px, px->config_at)->origin != px->ballot;
-    while (px->chosen < chosen) log_window_choose(t);
+    uint64_t read_seq = 0;
+    while (px->chosen < chosen) {
+        read_seq = u64_max(read_seq, log_window_at(px, px->chosen + 1)->read_seq);
+        log_window_choose(t);
+    }
+    read_confirm(t, read_seq, chosen);
     if (px->config_switched) {
         leader_reconfigured(t, adopted);
         return;

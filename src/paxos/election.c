@@ -324,7 +324,6 @@ void election_prepare(struct step_ctx *t)
         px->promised = px->highest_seen = px->ballot;
     else
         election_promise(t, px->ballot);
-    px->promise_lsn = px->lsn;
     role_set(t, PAXOS_CANDIDATE, 0);
     px->candidate_until =
         t->now + px->opt.election_timeout_ns / 2 + paxos_random(t, px->opt.election_timeout_ns / 2);

@@ -31,6 +31,7 @@ struct paxos_cell {
      * out of order or reached a candidate in a vote reply. */
     struct paxos_entry pending;
     uint64_t lsn; /* sequence number of the entry's log write; 0 if it was restored from disk */
+    uint64_t read_seq; /* the leader's reads up to this number began before it proposed the entry */
 };
 
 /* The leader's record of one follower's replication progress. The array of these records is in the
@@ -45,6 +46,7 @@ struct paxos_peer {
      * leader. It supports the leader's lease only while its heartbeat replies carry the same count
      * (lease.h). */
     uint64_t mark;
+    uint64_t round;       /* the last leadership check that the follower has answered */
     uint64_t resend_at;   /* when to probe the peer if it still lags */
     uint64_t resend_wait; /* current back-off between probes, in ns */
     /* The first log index of the last gap in the follower's log for which the leader resent
@@ -104,6 +106,7 @@ struct paxos {
 
     /* State that every replica has in any role: its latest vote and its progress in the log. */
     paxos_ballot promised;
+    uint64_t promise_lsn; /* sequence number of the log write of `promised`; 0 if it was restored */
     uint64_t floor, chosen, streamed, last;
     paxos_ballot followed_ballot;
     struct paxos_id last_valid;
@@ -137,8 +140,7 @@ struct paxos {
     paxos_ballot highest_seen; /* highest ballot seen in any message */
     /* ballot (term number) of another leader that is known to have stepped down */
     paxos_ballot released;
-    uint64_t promise_lsn; /* sequence number of the log write of the candidate's vote for itself */
-    uint64_t campaign_at; /* when to campaign if there is still no leader; UINT64_MAX: never */
+    uint64_t campaign_at;     /* when to campaign if there is still no leader; UINT64_MAX: never */
     uint64_t candidate_until; /* when the campaign fails, before round trips are added */
     uint64_t vote_resend_at;  /* when to resend PREVOTE or PREPARE, or to give up */
     uint32_t attempts;
@@ -313,6 +315,8 @@ uint64_t read_support_end(const struct paxos *px);
 uint64_t read_contact_end(const struct paxos *px);
 void read_request(struct step_ctx *t, uint64_t seq);
 void read_start(struct step_ctx *t);
+/* Reports the reads up to number `seq` as confirmed, to be served at log index `position`. */
+void read_confirm(struct step_ctx *t, uint64_t seq, uint64_t position);
 void read_on_confirm(struct step_ctx *t, const struct paxos_message *m);
 void read_on_confirmed(struct step_ctx *t, const struct paxos_message *m);
 void read_tick(struct step_ctx *t);

@@ -90,6 +90,7 @@ void log_window_accept(struct step_ctx *t, struct paxos_entry *e, uint64_t chose
     e->value = NULL;
     px->inflight_bytes += s->entry.size;
     s->lsn = ++px->lsn;
+    s->read_seq = 0;
     if (s->entry.position > px->last) px->last = s->entry.position;
     paxos_emit(
         t, (struct paxos_effect){

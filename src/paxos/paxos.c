@@ -50,8 +50,9 @@ void paxos_append_promise(struct step_ctx *t, paxos_ballot ballot)
     ASSERT(ballot > px->promised);
     px->promised = ballot;
     if (px->highest_seen < ballot) px->highest_seen = ballot;
+    px->promise_lsn = ++px->lsn;
     paxos_emit(t, (struct paxos_effect){
-                      .type = PAXOS_FX_APPEND_PROMISE, .lsn = ++px->lsn, .promised = ballot});
+                      .type = PAXOS_FX_APPEND_PROMISE, .lsn = px->lsn, .promised = ballot});
 }
 
 uint64_t paxos_reply_lsn(const struct paxos *px)

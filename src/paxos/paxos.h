@@ -259,7 +259,8 @@ enum paxos_event_type {
     PAXOS_EV_SYNCED, /* Event: all log writes up to sequence number `lsn` are on disk. */
     /* Event: the leader proposes a new log entry of writes, with the payload given by `value`,
      * `size` and `hash`. It gets the log index paxos_next_position. Allowed only while
-     * paxos_can_propose is true. */
+     * paxos_can_propose is true. If `seq` is not 0, the entry also confirms the reads up to that
+     * number, as if they had been requested with PAXOS_EV_READ, but without further messages. */
     PAXOS_EV_PROPOSE,
     /* Event: requests a linearizable read, identified by the increasing number `seq`. The state
      * machine emits PAXOS_FX_READ_READY once a quorum has confirmed, after the request, that this
@@ -532,6 +533,13 @@ uint64_t paxos_unchosen_bytes(const struct paxos *px);
  * quorum. Returns 0 if it has no lease, for example during a membership change. Compare the result
  * with a clock value taken AFTER the read. */
 uint64_t paxos_lease_end(const struct paxos *px);
+/* Returns true if this serving leader may answer a read without further confirmation, because
+ * member `replica` had promised `ballot` at some time after the read began (rule P24). */
+bool paxos_is_confirmed_by(const struct paxos *px, uint16_t replica, paxos_ballot ballot);
+/* Returns the `seq` of the last PAXOS_CONFIRM that member `replica` has answered. For the leader's
+ * own id, returns that of the last one that a quorum has answered. Returns 0 unless this replica is
+ * the leader. */
+uint64_t paxos_confirmed_round(const struct paxos *px, uint16_t replica);
 /* Returns the highest log index that member `replica`, of any role, is known to have stored (Raft's
  * matchIndex). Returns 0 unless this replica is the leader. */
 uint64_t paxos_match(const struct paxos *px, uint16_t replica);

@@ -1,5 +1,6 @@
-/* Linearizable reads without a log entry, by a confirmation round (ReadIndex; Ongaro 2014, section
- * 6.4) or by a lease.
+/* Linearizable reads without a log entry of their own. A quorum confirms them in one of the three
+ * ways of rule P24: by a round (ReadIndex; Ongaro 2014, section 6.4), by a later entry, or by the
+ * promise of the member that has sent the read. A lease can replace the confirmation.
  *
  * One round serves all reads that arrived before it began; later reads wait for the next round.
  * This file only computes when a lease ends. The caller compares that time with a clock value taken
@@ -57,6 +58,33 @@ static void confirm_send(struct step_ctx *t)
         t->now + px->opt.election_timeout_ns / 8 + 2 * paxos_quorum_rtt(px, t->now);
 }
 
+void read_confirm(struct step_ctx *t, uint64_t seq, uint64_t position)
+{
+    if (seq <= t->px->read.done) return;
+    t->px->read.done = seq;
+    paxos_emit(
+        t, (struct paxos_effect){.type = PAXOS_FX_READ_READY, .seq = seq, .position = position});
+}
+
+/* The leader has not promised a higher ballot either, so no quorum had when the member reported. */
+bool paxos_is_confirmed_by(const struct paxos *px, uint16_t replica, paxos_ballot ballot)
+{
+    int i = paxos_member_of(px, replica);
+    if (!paxos_serving(px) || i < 0 || history_is_foreign(px, replica)) return false;
+    if (ballot != px->ballot && !MUTANT(any_promise_confirms)) return false;
+    return paxos_count_votes(px, (uint8_t)(1u << px->self | 1u << i)) >=
+               paxos_quorum_prepare(&px->opt.config) ||
+           MUTANT(any_member_confirms);
+}
+
+uint64_t paxos_confirmed_round(const struct paxos *px, uint16_t replica)
+{
+    int i = paxos_member_of(px, replica);
+    return i < 0 || px->role != PAXOS_LEADER ? 0
+           : i == px->self                   ? px->read.round - px->read.round_open
+                                             : px->peer[i].round;
+}
+
 static void round_close_if_confirmed(struct step_ctx *t)
 {
     struct paxos *px = t->px;
@@ -66,12 +94,7 @@ static void round_close_if_confirmed(struct step_ctx *t)
 
     px->read.round_open = false;
     if (px->quorum_at < px->read.round_started) px->quorum_at = px->read.round_started;
-    if (px->read.round_seq > px->read.done) {
-        px->read.done = px->read.round_seq;
-        paxos_emit(t, (struct paxos_effect){.type = PAXOS_FX_READ_READY,
-                                            .seq = px->read.round_seq,
-                                            .position = px->read.round_position});
-    }
+    read_confirm(t, px->read.round_seq, px->read.round_position);
     if (px->read.requested > px->read.done) read_start(t);
 }
 
@@ -95,12 +118,15 @@ void read_request(struct step_ctx *t, uint64_t seq)
 {
     struct paxos *px = t->px;
     if (!paxos_serving(px)) return;
+    if (MUTANT(earlier_entry_confirms) && px->last > px->chosen)
+        log_window_at(px, px->last)->read_seq = seq;
     if (seq > px->read.requested) px->read.requested = seq;
     if (!px->read.round_open && px->read.requested > px->read.done) read_start(t);
 }
 
 /* Handles CONFIRM. Replies CONFIRMED if the sender's ballot is still the promised one. A quorum of
- * such replies proves that no newer leader has been elected. */
+ * such replies proves that no newer leader has been elected. The reply vouches for no entry, so it
+ * waits only for the promise, on which its lease mark depends (P2). */
 void read_on_confirm(struct step_ctx *t, const struct paxos_message *m)
 {
     struct paxos *px = t->px;
@@ -119,7 +145,7 @@ void read_on_confirm(struct step_ctx *t, const struct paxos_message *m)
         return;
     }
     election_follow(t, m, m->ballot);
-    paxos_send(t, m->from, paxos_reply_lsn(px),
+    paxos_send(t, m->from, px->promise_lsn > px->synced ? px->promise_lsn : 0,
                (struct paxos_message){.type = PAXOS_CONFIRMED,
                                       .ballot = m->ballot,
                                       .seq = m->seq,
@@ -138,6 +164,7 @@ void read_on_confirmed(struct step_ctx *t, const struct paxos_message *m)
     int i = paxos_member_of(px, m->from);
     px->peer[i].mark = m->mark;
     px->peer[i].marked = px->peer[i].live = true;
+    px->peer[i].round = u64_max(px->peer[i].round, m->seq);
     if (m->seq != px->read.round && !MUTANT(stale_confirm)) return;
     px->read.confirms |= (uint8_t)(1u << i);
     round_close_if_confirmed(t);

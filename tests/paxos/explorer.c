@@ -9,6 +9,8 @@
  * - With --losses: a replica loses power, and restarts without its last entries, although they were
  *   synced. It doubts its log (P22), except with --impatient, which models the end of that wait.
  * - A replica campaigns, or a leader proposes an entry.
+ * - With --reads: a read begins at any replica, and later reaches a leader with the ballot that
+ *   this replica had promised. The leader answers it as soon as rule P24 allows.
  * - With --leases: time advances by one unit, a heartbeat is sent, or a leader transfers its
  *   leadership or resigns. Heartbeats and their replies are messages, so they too can be delayed or
  *   lost.
@@ -26,6 +28,9 @@
  * - PROMISE, ACCEPTED and PREPARE are sent only after all earlier appends are on disk (P2).
  * - A serving leader has all chosen entries (P5).
  * - No leader chooses an entry while another leader's lease is valid (P8).
+ * - A leader that answers a read has every entry that was chosen when the read began, and no newer
+ *   leader had served by then (P24). Without --leases, no grant delays an election, so this does
+ *   not depend on clocks.
  * - No replica finds that its history differs (P23).
  *
  * With --impatient, histories can differ. The properties that depend on agreement then give way to
@@ -296,10 +301,11 @@ static void on_send(struct xreplica *r, const struct paxos_effect *fx)
         out_of_bounds = true;
         return;
     }
-    bool depends = m->type == PAXOS_PREPARE || m->type == PAXOS_PROMISE ||
-                   m->type == PAXOS_ACCEPTED || m->type == PAXOS_CONFIRMED;
-    if (depends && r->tail_count && fx->after_lsn < r->tail[r->tail_count - 1].lsn)
-        violate("a message is sent before the records that it depends on are on disk");
+    bool depends =
+        m->type == PAXOS_PREPARE || m->type == PAXOS_PROMISE || m->type == PAXOS_ACCEPTED;
+    for (const struct xrecord *rec = r->tail; rec < r->tail + r->tail_count; rec++)
+        if ((depends || (m->type == PAXOS_CONFIRMED && rec->promised)) && fx->after_lsn < rec->lsn)
+            violate("a message is sent before the records that it depends on are on disk");
     struct xmessage x;
     memset(&x, 0, sizeof x);
     x.m = *m;
@@ -408,6 +414,20 @@ static void check_complete(const struct xreplica *r)
                 violate("a leader is serving although it lacks an entry chosen at a lower ballot");
 }
 
+/* The read number `w->reads` is answered with the leader's state at `position`. */
+static void answer_read(const struct xreplica *r, uint64_t position)
+{
+    if (verbose) printf("      replica %u answers the read\n", r->px.opt.replica);
+    if (position < w->read.floor || r->px.ballot < w->read.served)
+        violate("a leader has answered a read that began after its successor had served");
+    w->read = (struct xread){0};
+}
+
+static bool awaits_confirmation(const struct xreplica *r)
+{
+    return paxos_serving(&r->px) && r->px.ballot == w->read.ballot;
+}
+
 static void on_effect(void *ctx, const struct paxos_effect *fx)
 {
     struct xreplica *r = ctx;
@@ -427,7 +447,13 @@ static void on_effect(void *ctx, const struct paxos_effect *fx)
     case PAXOS_FX_SEND: on_send(r, fx); break;
     case PAXOS_FX_CHOSEN: on_chosen(r, fx); break;
     case PAXOS_FX_SERVE_FETCH: on_serve_fetch(r, fx); break;
-    case PAXOS_FX_SERVING: check_complete(r); break;
+    case PAXOS_FX_SERVING:
+        check_complete(r);
+        w->served = u64_max(w->served, r->px.ballot);
+        break;
+    case PAXOS_FX_READ_READY:
+        if (awaits_confirmation(r) && fx->seq >= w->reads) answer_read(r, fx->position);
+        break;
     case PAXOS_FX_FORKED:
         if (!w->has_two_histories) violate("a replica has halted, although no entry was lost");
         break;
@@ -618,6 +644,12 @@ static uint64_t *put_machine(uint64_t *to, const struct paxos *px)
         const struct paxos_cell *s = &px->window[p & (px->capacity - 1)];
         to = put_entry(put_entry(to, &s->entry), &s->pending);
         *to++ = s->lsn > px->synced ? s->lsn - px->synced : 0;
+        if (bound.reads) *to++ = px->role == PAXOS_LEADER ? s->read_seq : 0;
+    }
+    if (bound.reads && px->role == PAXOS_LEADER) {
+        const struct paxos_read_state *x = &px->read;
+        *to++ = x->round, *to++ = x->requested > x->done ? x->requested : 0;
+        if (x->round_open) *to++ = x->confirms, *to++ = x->round_seq, *to++ = x->round_position;
     }
     return to;
 }
@@ -672,6 +704,9 @@ struct hash128 world_hash(void)
     *to++ = w->now << 32 | w->campaigns << 24 | w->data << 16 | w->crashes << 8 | w->dups;
     *to++ = (uint64_t)w->losses << 32 | w->configs << 24 | w->fetches << 16 | w->beats << 8 |
             w->handovers;
+    const struct xread *x = &w->read;
+    *to++ = x->floor, *to++ = x->served, *to++ = x->from, *to++ = x->promised, *to++ = x->ballot;
+    *to++ = w->reads, *to++ = w->reads < bound.reads ? w->served : 0;
     return hash_of(word, put_votes(to));
 }
 
@@ -697,8 +732,8 @@ static bool is_ignorable(const struct xmessage *x)
     case PAXOS_ACCEPT: return m->ballot < r->disk_promised;
     case PAXOS_COMMIT:
     case PAXOS_LEARN: return m->chosen <= (may_crash ? r->disk_hint : r->px.chosen);
-    case PAXOS_CONFIRM:
-    case PAXOS_CONFIRMED: return !bound.leases;
+    case PAXOS_CONFIRM: return m->ballot < r->disk_promised;
+    case PAXOS_CONFIRMED: return r->px.role != PAXOS_LEADER || r->px.ballot != m->ballot;
     default: return false;
     }
 }
@@ -798,6 +833,24 @@ static void do_beat(struct xreplica *r, uint16_t to)
     net_put(&x);
 }
 
+static void do_read(const struct xreplica *r)
+{
+    w->reads += 1;
+    w->read =
+        (struct xread){.served = w->served, .from = r->px.opt.replica, .promised = r->px.promised};
+    for (uint64_t p = 1; p < POSITIONS; p++)
+        if (w->truth[p]) w->read.floor = p;
+}
+
+/* The round's messages may be lost, which leaves the confirmation to a later entry. */
+static void do_evaluate(struct xreplica *r)
+{
+    if (paxos_is_confirmed_by(&r->px, (uint16_t)w->read.from, w->read.promised))
+        return answer_read(r, r->px.chosen);
+    w->read = (struct xread){w->read.floor, w->read.served, .ballot = r->px.ballot};
+    step(r, (struct paxos_event){.type = PAXOS_EV_READ, .seq = w->reads});
+}
+
 static void leases_load(void)
 {
     for (int i = 0; i < N; i++) {
@@ -826,9 +879,20 @@ static uint32_t next_config(const struct xreplica *r)
 void act(struct action a)
 {
     struct xreplica *r = &w->r[a.replica];
-    static const char *const name[] = {"",         "",        "sync",        "crash",
-                                       "campaign", "propose", "time passes", "heartbeat",
-                                       "transfer", "resign",  "reconfigure", "power cut"};
+    static const char *const name[] = {"",
+                                       "",
+                                       "sync",
+                                       "crash",
+                                       "campaign",
+                                       "propose",
+                                       "time passes",
+                                       "heartbeat",
+                                       "transfer",
+                                       "resign",
+                                       "reconfigure",
+                                       "power cut",
+                                       "read begins at",
+                                       "read reaches"};
     if (verbose && a.type >= A_SYNC)
         printf("  %s replica %u (%u)\n", name[a.type], a.replica + 1, a.arg);
     leases_load();
@@ -839,6 +903,8 @@ void act(struct action a)
     case A_CRASH: w->crashes += 1, do_crash(r, a.arg); break;
     case A_LOSE: w->losses += 1, do_lose(r, a.arg); break;
     case A_CAMPAIGN: do_campaign(r); break;
+    case A_READ: do_read(r); break;
+    case A_EVALUATE: do_evaluate(r); break;
     case A_PROPOSE:
         w->data += 1;
         /* The declared size is so large that a message carries only one entry. Adopted entries are
@@ -846,7 +912,8 @@ void act(struct action a)
         step(r, (struct paxos_event){.type = PAXOS_EV_PROPOSE,
                                      .value = (void *)(uintptr_t)w->data,
                                      .size = 1 << 20,
-                                     .hash = w->data});
+                                     .hash = w->data,
+                                     .seq = awaits_confirmation(r) ? w->reads : 0});
         break;
     case A_RECONFIGURE: {
         uint64_t value = CONFIG_VALUE + next_config(r);
@@ -904,6 +971,9 @@ uint32_t actions(struct action *out)
                 if (keep < r->tail_count || keep == 0) out[n++] = (struct action){A_CRASH, i, keep};
         for (uint8_t last = 0; w->losses < bound.losses && last < r->px.last; last++)
             out[n++] = (struct action){A_LOSE, i, last};
+        if (w->reads < bound.reads && w->served && !w->read.served)
+            out[n++] = (struct action){A_READ, i, 0};
+        if (w->read.from && paxos_serving(&r->px)) out[n++] = (struct action){A_EVALUATE, i, 0};
         if (may_campaign(r)) out[n++] = (struct action){A_CAMPAIGN, i, 0};
         if (w->data < bound.data && paxos_can_propose(&r->px, 1))
             out[n++] = (struct action){A_PROPOSE, i, 0};

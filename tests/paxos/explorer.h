@@ -70,13 +70,24 @@ struct xconfig {
     uint8_t next, base_position, base_origin, origin;
 };
 
+/* The linearizable read that is in progress. All zeroes mean none. */
+struct xread {
+    /* When it began: the last position that any replica had treated as chosen, and the highest
+     * ballot at which any had served. */
+    uint64_t floor, served;
+    uint64_t from, promised; /* the replica at which it began, and that replica's promise then */
+    uint64_t ballot;         /* of the leader that waits for its confirmation; 0: not yet there */
+};
+
 struct world {
     struct xreplica r[N];
     uint64_t now;
     uint32_t net_count;
     /* the budgets used so far */
     uint32_t campaigns, data, crashes, dups, times, beats, handovers, fetches;
-    uint32_t configs, losses;
+    uint32_t configs, losses, reads;
+    struct xread read;
+    uint64_t served; /* the highest ballot at which a leader has begun to serve */
     /* The history of proposals and votes, from which the checker derives the chosen entries. */
     /* the identity hash of the entry proposed at (ballot, position) */
     uint64_t value[BALLOTS][POSITIONS];
@@ -92,7 +103,7 @@ struct world {
 struct bounds {
     uint32_t ballots, data, crashes, dups, times, beats, handovers, fetches, configs, learners;
     bool leases, impatient;
-    uint32_t losses;
+    uint32_t losses, reads;
 };
 
 enum {
@@ -107,7 +118,9 @@ enum {
     A_TRANSFER,
     A_RESIGN,
     A_RECONFIGURE,
-    A_LOSE
+    A_LOSE,
+    A_READ,
+    A_EVALUATE
 };
 struct action {
     uint8_t type, replica, arg;

@@ -2,7 +2,7 @@
  * first, or takes random walks. explorer.c defines the states and the checked properties.
  *
  *    explorer [--ballots N] [--data N] [--crashes N] [--dups N] [--fetches N] [--leases]
- *             [--configs N] [--learners 0] [--losses N] [--impatient]
+ *             [--configs N] [--learners 0] [--losses N] [--impatient] [--reads N]
  *             [--walks N] [--seed S] [--max-states N]
  *
  * --walks samples random paths, for bounds that are too wide for an exhaustive search. The exit
@@ -213,6 +213,8 @@ int main(int argc, char **argv)
             bound.crashes = (uint32_t)v;
         else if (!strcmp(a, "--losses"))
             bound.losses = (uint32_t)v;
+        else if (!strcmp(a, "--reads"))
+            bound.reads = (uint32_t)v;
         else if (!strcmp(a, "--dups"))
             bound.dups = (uint32_t)v;
         else if (!strcmp(a, "--fetches"))

@@ -36,6 +36,12 @@ test('paxos explorer two histories of members', paxos_explorer_reconfig, args: [
   '--data', '2', '--crashes', '0', '--dups', '0', '--walks', '100000'], suite: ['explorer', 'verify'], timeout: 300)
 test('paxos explorer walks', paxos_explorer, args: ['--ballots', '4', '--data', '3', '--walks', '100000'], suite: ['explorer', 'verify'],
   timeout: 300)
+test('paxos explorer reads', paxos_explorer, args: ['--reads', '1', '--data', '0', '--crashes', '0', '--dups', '0', '--fetches', '0'],
+  suite: ['explorer', 'ci'], timeout: 300)
+test('paxos explorer reads and entries', paxos_explorer, args: ['--reads', '1', '--crashes', '0', '--dups', '0', '--fetches', '0'],
+  suite: ['explorer', 'background'], timeout: 900)
+test('paxos explorer read walks', paxos_explorer_reconfig, args: ['--reads', '3', '--ballots', '3', '--configs', '2', '--walks', '100000'],
+  suite: ['explorer', 'verify'], timeout: 300)
 test('paxos explorer leases', paxos_explorer, args: ['--leases', '--crashes', '0', '--dups', '0', '--fetches', '0', '--data', '0',
   '--times', '3', '--beats', '1', '--handovers', '0'], suite: ['explorer', 'background'], timeout: 1800)
 test('paxos explorer lease walks', paxos_explorer, args: ['--leases', '--walks', '300000'], suite: ['explorer', 'verify'], timeout: 300)

@@ -11,6 +11,7 @@ explorer=$1 hunt=$2 members=$3 unit=$4 survivors=0
 search="--crashes 1 --dups 0 --fetches 0"
 wide="--ballots 3 --data 2 --crashes 0 --dups 0 --fetches 0 --walks 400000"
 changes="--ballots 3 --configs 2 --data 1 --crashes 1 --dups 0 --walks 1000000"
+reads="--reads 1 --crashes 0 --dups 0 --fetches 0"
 leases="--leases --dups 0 --fetches 0 --walks 1000000"
 
 expect_detected skip_sync_wait "$explorer" $search
@@ -27,6 +28,9 @@ expect_detected own_vote_early "$explorer" $search
 expect_detected lowest_ballot_wins "$explorer" $wide
 expect_detected accept_below_promise "$explorer" $search
 expect_detected stale_confirm env "$unit" trace
+expect_detected any_promise_confirms "$explorer" $reads --data 0
+expect_detected any_member_confirms "$explorer" $reads --data 0
+expect_detected earlier_entry_confirms env "$unit" trace
 expect_detected no_restart_wait "$hunt"
 expect_detected lease_no_drift "$hunt"
 expect_detected lease_from_receipt "$explorer" $leases

@@ -883,6 +883,53 @@ TEST(reads_are_confirmed_in_batches_by_a_quorum)
     node_end(&n);
 }
 
+TEST(an_entry_confirms_the_reads_that_began_before_it_was_proposed)
+{
+    NODE(n, .id = 1, .replicas = 3);
+    node_lead(&n);
+    node_propose(&n, 'a');
+    node_step(&n, (struct paxos_event){.type = PAXOS_EV_READ, .seq = 1});
+    n.held['b'] += 1;
+    node_step(&n,
+              (struct paxos_event){PAXOS_EV_PROPOSE, .seq = 2, .value = (void *)'b', .size = 1});
+    node_sync(&n);
+    node_recv(&n, ACCEPTED(.from = 2, .ballot = B(1, 1), .position = 2));
+    assert_null(strstr(n.trace, "read ready"));
+    node_recv(&n, ACCEPTED(.from = 2, .ballot = B(1, 1), .position = 3));
+    assert_non_null(strstr(n.trace, "read ready seq=2 at=3\n"));
+    node_clear_trace(&n);
+    node_recv(&n, CONFIRMED(.from = 2, .ballot = B(1, 1), .seq = 1));
+    EXPECT_TRACE(&n, "");
+    node_end(&n);
+}
+
+TEST(a_promise_confirms_a_read_only_for_its_ballot_and_only_as_a_quorum)
+{
+    NODE(n, .id = 1, .replicas = 3);
+    assert_false(paxos_is_confirmed_by(&n.px, 2, 0));
+    node_lead(&n);
+    assert_true(paxos_is_confirmed_by(&n.px, 2, B(1, 1)));
+    assert_false(paxos_is_confirmed_by(&n.px, 2, B(2, 3)));
+    assert_false(paxos_is_confirmed_by(&n.px, 1, B(1, 1)));
+    assert_false(paxos_is_confirmed_by(&n.px, 4, B(1, 1)));
+    node_step(&n, (struct paxos_event){.type = PAXOS_EV_RESIGN});
+    assert_false(paxos_is_confirmed_by(&n.px, 2, B(1, 1)));
+    node_end(&n);
+}
+
+TEST(a_read_confirmation_waits_for_the_promise_to_be_on_disk_but_not_for_entries)
+{
+    NODE(n, .id = 2, .replicas = 3);
+    node_recv(&n, ACCEPT(.from = 1, .ballot = B(1, 1), ENTRIES(E(1, B(1, 1), 'a', 0, 0))));
+    node_clear_trace(&n);
+    node_recv(&n, CONFIRM(.from = 1, .ballot = B(1, 1), .seq = 1));
+    EXPECT_TRACE(&n, "send 2->1 confirmed b=1.1 seq=1 after=1\n");
+    node_step(&n, (struct paxos_event){.type = PAXOS_EV_SYNCED, .lsn = 1});
+    node_recv(&n, CONFIRM(.from = 1, .ballot = B(1, 1), .seq = 2));
+    EXPECT_TRACE(&n, "send 2->1 confirmed b=1.1 seq=2\n");
+    node_end(&n);
+}
+
 TEST(a_member_with_a_higher_promise_rejects_a_read_confirmation)
 {
     NODE(n, .id = 2, .replicas = 3, .promised = B(5, 3));
