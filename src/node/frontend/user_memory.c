@@ -241,8 +241,9 @@ static void account_measure(struct account *a)
 }
 
 /* A small connection needs no account. */
-static bool is_small(uint64_t bytes, uint32_t bytes_max)
+static bool is_small(struct usage used, uint32_t bytes_max)
 {
+    uint64_t bytes = u64_max(used.total_bytes, used.reply_bytes);
     return bytes < UNCOUNTED_BYTES_MAX && bytes < bytes_max;
 }
 
@@ -250,8 +251,7 @@ static bool is_small(uint64_t bytes, uint32_t bytes_max)
 void user_memory_measure(struct client *c)
 {
     struct account *a = account_find(c);
-    if (!a && is_small(usage_of(c, io_conn_backlog(c->conn)).total_bytes, c->user->bytes_max))
-        return;
+    if (!a && is_small(usage_of(c, io_conn_backlog(c->conn)), c->user->bytes_max)) return;
     if (!a) a = account_open(c);
     account_measure(a);
     struct quota *q = a->quota;
@@ -421,9 +421,7 @@ static void quota_measure(struct quota *q)
         if (c->user->id == q->user_id) q->bytes_max = c->user->bytes_max;
         bool has_left = !q->bytes_max || (c->user->id != q->user_id && c->authenticated);
         account_measure(a);
-        if (has_left ||
-            (is_small(u64_max(a->used.total_bytes, a->used.reply_bytes), q->bytes_max) &&
-             list_empty(&a->queue_link)))
+        if (has_left || (is_small(a->used, q->bytes_max) && list_empty(&a->queue_link)))
             account_free(a);
     }
 }
