@@ -239,7 +239,7 @@ static void draw_knobs(struct sim *s)
     c->snapshot_rate = PICK(s, 0, 0, 50000, 200000);
     /* The workloads have little data, so a snapshot would nearly always be cheaper than the log. */
     c->assumed_copy_bytes = PICK(s, 0, 0, 1 << 20, 1 << 30);
-    c->read_mode = draw(s, 0, 9) < 6 ? NODE_READ_LEASE : NODE_READ_QUORUM;
+    c->read_mode = draw(s, 0, 9) < 3 ? NODE_READ_LEASE : NODE_READ_QUORUM;
     features_draw_sizes(&s->random, c);
     c->history_bytes = 16 * IO_BLOCK;
     /* Leases that last much longer than an election test that lease grants are respected. Large

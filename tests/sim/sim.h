@@ -135,7 +135,7 @@ struct sim_options {
     X(isolate_leader) X(lease_amnesia) X(swizzle) X(client_partition) X(slow_link) X(frame_storm)  \
     X(reset) X(wall_jump) X(rate_change) X(stall) X(disk_stall) X(disk_slow) X(disk_error)         \
     X(disk_full) X(ingest_full) X(cache_miss_storm) X(damage) X(format) X(disk_rollback)           \
-    X(lost_write_caches)                                                                           \
+    X(lost_write_caches) X(clock_stop)                                                             \
     X(clones) X(twins) X(all_volumes_missing) X(volumes_returned) X(replaced_disks_returned)       \
     /* counters of cluster setups and of consensus, storage and network events */                  \
     X(quorum_reads) X(one_node) X(five_nodes) X(one_node_isolated) X(applied) X(noops)             \

@@ -193,6 +193,34 @@ static void note_write(struct serial_history *h, struct proposal p)
         map_put(&h->first_write, proposal_key(p), (void *)(uintptr_t)h->clock);
 }
 
+struct term {
+    paxos_ballot ballot;
+    uint64_t before; /* a moment of its own, which directly precedes the term's first evaluation */
+};
+
+static void note_term(struct serial_history *h, struct proposal p)
+{
+    struct buf *terms = map_get(&h->terms, p.group + 1ull);
+    if (!terms) map_put(&h->terms, p.group + 1ull, terms = mem_zalloc(sizeof *terms));
+    const struct term *t = (void *)terms->data;
+    for (size_t i = terms->size / sizeof *t; i--;)
+        if (t[i].ballot == p.ballot) return;
+    buf_append(terms, &(struct term){p.ballot, ++h->clock}, sizeof *t);
+}
+
+/* A follower's request confirms its leader as of the time of sending (P24), so a successor may
+ * serve before that leader evaluates the request. Returns the moment before the successor's first
+ * evaluation, if that is after `sent`, and otherwise `moment`. */
+static uint64_t moment_in_term(const struct serial_history *h, struct proposal p, uint64_t sent,
+                               uint64_t moment)
+{
+    const struct buf *terms = map_get(&h->terms, p.group + 1ull);
+    const struct term *t = (void *)terms->data;
+    for (size_t i = 0; i < terms->size / sizeof *t; i++)
+        if (t[i].ballot > p.ballot) return t[i].before > sent ? t[i].before : moment;
+    return moment;
+}
+
 /* Returns the moment before the leader's first write that the pinned state lacks. */
 static uint64_t moment_of_pinned_state(const struct serial_history *h, struct proposal p)
 {
@@ -337,6 +365,7 @@ static bool on_participant_step(struct serial_history *h, const struct node_eval
                                    : votes  ? STEP_VOTE
                                             : STEP_FINISH,
                                    fn == txn_apply || fn == txn_decide, ++h->clock, proposal_of(e)};
+    if (releases) step.moment = moment_in_term(h, step.proposal, t->ended, step.moment);
     buf_append(&t->steps, &step, sizeof step);
     if (!releases) note_write(h, step.proposal);
     return true;
@@ -406,6 +435,7 @@ void serial_history_on_evaluation(struct serial_history *h, const struct node_ev
     if (e->site != EVALUATION_ENDS) count_rebuild(h, e);
     if (e->site == EVALUATION_AT_COORDINATOR) return on_coordinator_run(h, e);
     if (e->site == EVALUATION_ENDS) return on_txn_end(h, e);
+    if (e->site == EVALUATION_AT_LEADER) note_term(h, proposal_of(e));
     if (on_participant_step(h, e)) return;
     if (e->command && lock_traits(e->command, e->args) & PAGE_QUERIES) on_search_page(h, e);
     count_deferred(h, e->effects);
@@ -418,6 +448,8 @@ void serial_history_on_evaluation(struct serial_history *h, const struct node_ev
     if (event->at_cut) SIM_COUNT(h->s, general_cut_reads);
     if (event->wrote) note_write(h, event->proposal);
     if (event->wrote && e->view->leader.locks) locks_copy(&event->locks, e->view->leader.locks);
+    if (e->site == EVALUATION_AT_LEADER && !event->wrote && r->latest)
+        event->moment = moment_in_term(h, event->proposal, r->latest->sent, event->moment);
     if (e->site != EVALUATION_OF_PINNED_STATE) return;
     h->s->result->cover.search_offloaded += r->step[0].checker != NULL;
     event->moment = moment_of_pinned_state(h, event->proposal);
@@ -497,7 +529,7 @@ void serial_history_free(struct serial_history *h)
     struct serial_event **event = (void *)h->events.data;
     struct serial_request **request = (void *)h->requests.data;
     uint64_t key;
-    void *txn;
+    void *txn, *terms;
     for (size_t i = 0; i < h->events.size / sizeof *event; i++) event_free(event[i]);
     for (size_t i = 0; i < h->requests.size / sizeof *request; i++) request_free(request[i]);
     for (size_t at = 0; map_next(&h->txns, &at, &key, &txn); mem_free(txn))
@@ -509,6 +541,8 @@ void serial_history_free(struct serial_history *h)
     map_deinit(&h->committed);
     map_deinit(&h->applied);
     map_deinit(&h->first_write);
+    for (size_t at = 0; map_next(&h->terms, &at, &key, &terms); mem_free(terms)) buf_deinit(terms);
+    map_deinit(&h->terms);
     serial_copies_free(h->copies);
     mem_free(h);
 }

@@ -8,6 +8,7 @@
  * M1. A reply equals the model's reply for an evaluation between the request and the reply.
  *     For a read at a follower, that is any state from the request on, or a state that lacks only
  *     writes which no replica had applied when the request was sent.
+ *     A leader that has been replaced since the request was sent reads the last state of its term.
  *     The reply of a read over groups is not compared if its keys have concurrent writes that the
  *     groups may have applied in another order.
  * M2. A write takes effect at most once, and not if it was rejected (guarantee G5).
@@ -185,6 +186,7 @@ struct serial_history {
     struct map applied; /* for each committed proposal: the moment at which it was first applied */
     /* For each proposal with writes that matter here: the moment of the first of them. */
     struct map first_write;
+    struct map terms; /* for each group: a struct buf of the leader terms that have evaluated */
     struct colocation rules;
     struct serial_copies *copies;
 };

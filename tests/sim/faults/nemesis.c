@@ -411,15 +411,27 @@ static void inject_swizzle(struct nemesis *n)
 /* Pauses a node for about as long as a failover takes, which can outlast its lease. Half of the
  * time the node also stays partitioned after it resumes, so that it does not learn of the new
  * leader. */
-static void inject_pause_long(struct nemesis *n)
+static void pause_long(struct nemesis *n, bool stops_clock)
 {
     struct member *m = draw(n, 0, 3) ? nemesis_leader(n) : any_up(n);
     if (!m) return;
-    SIM_COUNT(n->s, pause_long);
     uint64_t time = nemesis_election_time(n);
-    world_pause(n->s->w, m->host, time);
+    (stops_clock ? world_pause_with_clock : world_pause)(n->s->w, m->host, time);
     if (n->s->nodes > 1 && !nemesis_has_partition(n) && draw(n, 0, 1))
         nemesis_partition_for(n, node_set_of(m->host), 0, time + draw_ms(n, 1, 500));
+}
+
+static void inject_pause_long(struct nemesis *n)
+{
+    SIM_COUNT(n->s, pause_long);
+    pause_long(n, false);
+}
+
+/* As after the pause of a virtual machine, the node cannot tell that any time has passed. */
+static void inject_clock_stop(struct nemesis *n)
+{
+    SIM_COUNT(n->s, clock_stop);
+    pause_long(n, true);
 }
 
 static void inject_client_partition(struct nemesis *n)
@@ -884,6 +896,7 @@ static const struct fault_kind kinds[FAULTS] = {
     [FAULT_SPACE_SHORTAGE] = {"space-shortage", FAMILY_LAYOUT, 700000, 1500, 3,
                               inject_space_shortage},
     [FAULT_WRITE_CACHE] = {"write-cache", FAMILY_DISK, 300000, 3000, 3, inject_lost_write_cache},
+    [FAULT_CLOCK_STOP] = {"clock-stop", FAMILY_CLOCK, 500000, 2500, 1, inject_clock_stop},
 };
 
 static void inject(struct nemesis *n, enum fault f)
@@ -955,6 +968,7 @@ struct nemesis *nemesis_new(struct sim *s)
             has &= draw(n, 0, 1), mean = regions_stretch(s, mean);
         /* A join is no fault, and replicas can move only if there are further nodes. */
         if (f != FAULT_JOIN && !run_allows(s, kinds[f].family)) has = false;
+        if (f == FAULT_CLOCK_STOP && s->knobs.read_mode == NODE_READ_LEASE) has = false;
         if (f == FAULT_FAILOVER) has = s->options.mode == SIM_FAILOVER;
         if (kinds[f].family == FAMILY_LANES && s->first_lane == s->nodes) has = false;
         if (s->nodes < kinds[f].nodes_min) has = false;

@@ -65,6 +65,7 @@ enum fault {
     FAULT_LOAD,
     FAULT_SPACE_SHORTAGE,
     FAULT_WRITE_CACHE,
+    FAULT_CLOCK_STOP,
     FAULTS,
 };
 

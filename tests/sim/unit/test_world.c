@@ -457,6 +457,25 @@ TEST(a_paused_program_does_not_run_and_then_finds_the_clock_advanced)
     world_free(w);
 }
 
+TEST(a_clock_that_is_paused_with_its_host_omits_the_pause)
+{
+    struct toy t = {0};
+    struct world *w = toy_world(6);
+    toy_start(&t, w, 0, false);
+    world_run(w, SECOND, NULL);
+    uint64_t before = io_now(t.io);
+    world_pause_with_clock(w, 0, 2 * SECOND);
+    world_run(w, 4 * SECOND, NULL);
+    assert_int_equal(io_now(t.io) - before, SECOND);
+    world_pause_with_clock(w, 0, 60 * SECOND);
+    world_run(w, 5 * SECOND, NULL);
+    world_resume(w, 0);
+    world_run(w, 6 * SECOND, NULL);
+    assert_int_equal(io_now(t.io) - before, 2 * SECOND);
+    toy_kill(&t, WORLD_EXIT);
+    world_free(w);
+}
+
 TEST(a_shorter_pause_replaces_a_longer_one_also_during_a_stall)
 {
     for (uint32_t stall_ppm = 0; stall_ppm <= 1000000; stall_ppm += 1000000) {

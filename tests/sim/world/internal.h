@@ -46,7 +46,7 @@ struct host {
     struct event *next_iteration;
 
     /* The reference point of the host's drifting monotonic clock: the clock showed `clock_base` at
-     * the global simulated time `clock_since`. */
+     * the global simulated time `clock_since`. It stands still while that time is in the future. */
     uint64_t clock_base, clock_since;
     uint64_t clock_last; /* the last clock reading, which keeps the clock monotonic */
     int32_t clock_ppm;

@@ -116,7 +116,7 @@ void world_hash_event(struct world *w, uint64_t kind, uint64_t a, uint64_t b)
 
 static uint64_t clock_at(const struct host *h, uint64_t now)
 {
-    int64_t passed = (int64_t)(now - h->clock_since);
+    int64_t passed = now > h->clock_since ? (int64_t)(now - h->clock_since) : 0;
     return h->clock_base + (uint64_t)(passed + passed / 1000 * h->clock_ppm / 1000);
 }
 
@@ -125,6 +125,13 @@ uint64_t host_clock(struct host *h)
     uint64_t reading = clock_at(h, h->w->now + h->skew);
     if (reading > h->clock_last) h->clock_last = reading;
     return h->clock_last;
+}
+
+/* A stopped clock runs again from the end of the host's pause. */
+static void set_pause_end(struct host *h, uint64_t at)
+{
+    h->paused_until = at;
+    h->clock_since = u64_min(h->clock_since, u64_max(at, h->w->now));
 }
 
 /* Returns the virtual time in ns until the host's clock shows `reading`. */
@@ -142,7 +149,7 @@ void world_set_rate(struct world *w, uint32_t host, int32_t ppm)
     struct host *h = w->host[host];
     ASSERT(h->depth == 0);
     h->clock_base = clock_at(h, w->now);
-    h->clock_since = w->now;
+    h->clock_since = u64_max(h->clock_since, w->now);
     h->clock_ppm = ppm;
     host_ready(h); /* its timer was computed with the old rate */
 }
@@ -340,7 +347,7 @@ void world_boot(struct world *w, uint32_t host)
     ASSERT(!h->running && !h->dead && h->depth == 0);
     h->running = h->powered = true;
     h->io.client = (struct io_client){0};
-    h->paused_until = 0;
+    set_pause_end(h, 0);
     /* A stalled process runs ahead of the world, and may have stored that time before a kill. */
     h->busy_until = h->starts_at = h->wall_read_at > w->now ? h->wall_read_at : w->now;
     h->trace.count = 0;
@@ -407,18 +414,26 @@ bool world_dead(const struct world *w, uint32_t host)
 void world_pause(struct world *w, uint32_t host, uint64_t duration)
 {
     struct host *h = w->host[host];
-    h->paused_until = w->now + duration;
+    set_pause_end(h, w->now + duration);
     if (h->interrupted && !h->dead) /* its iteration may be waiting for a longer pause to end */
         host_schedule_iteration(h, w->now);
     else
         host_ready(h);
 }
 
+void world_pause_with_clock(struct world *w, uint32_t host, uint64_t duration)
+{
+    struct host *h = w->host[host];
+    world_pause(w, host, duration);
+    h->clock_base = clock_at(h, w->now);
+    h->clock_since = h->paused_until;
+}
+
 void world_resume(struct world *w, uint32_t host)
 {
     struct host *h = w->host[host];
     if (h->paused_until <= w->now) return;
-    h->paused_until = w->now;
+    set_pause_end(h, w->now);
     event_cancel(&h->next_iteration);
     if (h->running && !h->dead) host_schedule_iteration(h, w->now);
 }

@@ -184,6 +184,8 @@ struct world_cpu *world_cpu(struct world *w, uint32_t host);
 /* Suspends the host's program for `duration` ns, which replaces the rest of any earlier pause. Its
  * sockets and disk keep working. */
 void world_pause(struct world *w, uint32_t host, uint64_t duration);
+/* Like world_pause, but the host's monotonic clock stops too, as in a paused virtual machine. */
+void world_pause_with_clock(struct world *w, uint32_t host, uint64_t duration);
 void world_resume(struct world *w, uint32_t host);
 bool world_paused(const struct world *w, uint32_t host);
 /* Returns true while a CPU stall (struct world_cpu) keeps the host's program from running. */
