@@ -42,7 +42,7 @@
 #define NODE_HISTORY_BYTES       (8u << 20)
 #define NODE_HISTORY_BYTES_SMALL (3u << 19)
 
-enum node_read_mode { NODE_READ_LEASE, NODE_READ_QUORUM };
+enum node_read_mode { NODE_READ_QUORUM, NODE_READ_LEASE };
 
 enum node_replica_event {
     /* Replica event: the node found the replica in its storage engine at startup. The reported log

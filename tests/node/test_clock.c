@@ -472,6 +472,7 @@ TEST(a_leader_paused_beyond_its_lease_serves_no_stale_read)
     cluster_run(&c, 3000);
     uint32_t old = cluster_leader(&c, 0);
     struct client *reader = client_open(&c, old), *writer = client_open(&c, (old + 1) % 3);
+    client_check(reader, "CONFIG SET read-mode lease", "+OK\r\n");
     client_check(reader, "SET a 1", "+OK\r\n");
     cluster_run(&c, 1000);
     /* A node that notices its stall would hold the read, so the lease would not be tested. */

@@ -264,7 +264,8 @@ static void key_in_group(char key[16], uint32_t group, uint32_t groups)
 }
 
 /* Reads a key of each group in a loop, while node 4 creates a snapshot. The reads go to the group's
- * leader, or to node `at`. Returns the longest time that one has taken, in ms. */
+ * leader, or to node `at`, and use leases so that only the freeze delays them. Returns the longest
+ * time that one has taken, in ms. */
 static uint64_t longest_read_ms(struct cluster *c, uint32_t at)
 {
     struct client *k[GROUPS], *creator = client_open(c, 4);
@@ -274,6 +275,7 @@ static uint64_t longest_read_ms(struct cluster *c, uint32_t at)
         k[g] = client_open(c, at == UINT32_MAX ? cluster_leader(c, g) : at);
         key_in_group(key[g], g, GROUPS);
     }
+    client_check(creator, "CONFIG SET read-mode lease", "+OK\r\n");
     cluster_run(c, 1000);
     client_sendf(creator, "SNAPSHOT CREATE");
     for (int ms = 0; ms < 1500; ms++, run_ms(c)) {

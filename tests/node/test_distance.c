@@ -429,9 +429,9 @@ TEST(round_trips_for_undeclared_keys_extend_the_deadline_up_to_a_limit)
     for (int i = 0; i < 80; i++) client_sendf(k, "SET k%d k%d", i, i + 1);
     for (int i = 0; i < 80; i++) client_expect(k, "+OK\r\n");
     uint64_t began = world_now(c.w);
-    client_sendf(k, "%s 12", walk);
+    client_sendf(k, "%s 18", walk);
     while (!take_reply(k) && k->conn) cluster_run(&c, 10);
-    EXPECT_BYTES(buf_bytes(&reply), "$3\r\nk12\r\n");
+    EXPECT_BYTES(buf_bytes(&reply), "$3\r\nk18\r\n");
     assert_true(ms_since(began) > 11000);
     began = world_now(c.w);
     client_sendf(k, "%s 80", walk);

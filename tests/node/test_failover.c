@@ -656,7 +656,6 @@ TEST(a_write_that_changes_nothing_stands_if_the_write_behind_it_is_applied)
         struct fixture f;
         set_up(&f, 5, 1);
         struct client *k = forwards ? f.k : client_open(&f.c, f.leader);
-        client_check(k, "CONFIG SET read-mode quorum", "+OK\r\n");
         for (uint32_t i = 0; i < 5; i++)
             world_block(f.c.w, i, f.leader, i != f.leader && i != f.origin);
         client_sendf(k, "DEL x\r\nMULTI\r\nLPOP x\r\nEXEC\r\nINCR b");

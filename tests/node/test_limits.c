@@ -110,6 +110,7 @@ TEST(nodes_keep_working_when_their_counters_pass_32_bits)
 {
     struct cluster c;
     struct client *k = start(&c, 1, (struct node_age){UINT32_MAX - 2});
+    client_check(k, "CONFIG SET read-mode lease", "+OK\r\n");
     for (int pass = 0; pass < 4; pass++) {
         uint32_t leader = cluster_leader(&c, 0);
         cluster_kill(&c, leader);

@@ -225,7 +225,6 @@ TEST(a_leader_without_a_quorum_gives_no_read_index)
 {
     struct rig r;
     rig_init(&r, 5, 1);
-    client_check(r.writer, "CONFIG SET read-mode quorum", OK);
     for (uint32_t i = 0; i < 5; i++) drop_log(&r, r.leader, i, i != r.follower);
     client_sendf(r.reader, "GET k");
     cluster_run(&r.c, 100);

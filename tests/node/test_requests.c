@@ -1636,7 +1636,7 @@ TEST(an_idle_group_rarely_ticks)
         cluster_run(&c, 10);
         for (int i = 0; i < 3; i++) ticks += next[i] != internal_next_tick(c.member[i].node, 0);
     }
-    assert_in_range(ticks, 6, 30); /* out of 3,000 possible ticks */
+    assert_in_range(ticks, 6, 45); /* out of 3,000; renewing the BLPOP is a read */
     cluster_deinit(&c);
 }
 

@@ -100,6 +100,36 @@ TEST(a_follower_that_stops_without_notice_delays_only_one_write)
     }
 }
 
+TEST(a_stopped_or_slow_follower_delays_few_reads_at_the_leader)
+{
+    for (uint32_t bad = 1; bad < 3; bad++) {
+        for (int is_stopped = 0; is_stopped < 2; is_stopped++) {
+            struct client *k = start(0);
+            uint64_t usual = call(k, "EXISTS k", ":1\r\n");
+            uint32_t delayed = 0, host = (leader + bad) % 3;
+            if (is_stopped) world_pause(c.w, host, 10 * SECOND);
+            world_link(c.w, leader, host)->latency_ns = 4 * MILLISECOND;
+            for (int i = 0; i < WRITES; i++) {
+                uint64_t took = call(k, "EXISTS k", ":1\r\n");
+                assert_true(took <= usual + 5 * MILLISECOND);
+                delayed += took > THRIFTY_HEDGE_NS;
+            }
+            assert_in_range(delayed, 0, 1);
+            cluster_deinit(&c);
+        }
+    }
+}
+
+/* The client, the leader and one follower run five iterations for each read. */
+TEST(a_read_at_the_leader_wakes_one_follower)
+{
+    struct client *k = start(0);
+    uint64_t before = world_counts(c.w)->iterations;
+    for (int i = 0; i < WRITES; i++) (void)call(k, "EXISTS k", ":1\r\n");
+    assert_in_range(world_counts(c.w)->iterations - before, 4 * WRITES, 55 * WRITES / 10);
+    cluster_deinit(&c);
+}
+
 TEST(all_replicas_apply_the_last_write_within_30_ms)
 {
     struct client *k = start(0);

@@ -255,6 +255,7 @@ TEST(trace_replies_in_bounded_time_without_a_leader)
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
     struct client *k = client_open(&c, 0);
+    client_check(k, "CONFIG SET read-mode lease", "+OK\r\n"); /* so that it gets its locks */
     cluster_kill(&c, 1);
     cluster_kill(&c, 2);
     uint64_t since = world_now(c.w);

@@ -275,6 +275,7 @@ TEST(a_repeated_commit_is_not_acknowledged_if_the_first_one_is_lost)
     cluster_init(&c, 3, 1, 3);
     uint32_t leader = cluster_leader(&c, 0);
     struct client *first = client_open(&c, leader), *again = client_open(&c, leader);
+    client_check(first, "CONFIG SET read-mode lease", "+OK\r\n"); /* to read without a quorum */
     client_check(first, "BEGIN", "+OK\r\n");
     client_check(first, "INCR a", ":1\r\n");
     cluster_isolate(&c, leader, true);

@@ -57,6 +57,22 @@ TEST(a_report_survives_a_round_trip)
     buf_deinit(&b);
 }
 
+TEST(a_command_carries_its_senders_promise_beside_any_database)
+{
+    for (uint8_t i = 0; i < 8; i++) {
+        SCOPED_BUF rows = {0}, storage = {0};
+        struct wire_command sent = {.caller = {.version = 2, .db = i & 1 ? 63 : 0},
+                                    .late = i & 2,
+                                    .promised = i & 4 ? paxos_ballot_make(300, 2) : 0};
+        struct wire_command got = {.promised = 1};
+        wire_put_command(&rows, &sent);
+        struct reader r = reader_of(buf_bytes(&rows));
+        assert_true(wire_get_command(&r, &got, &storage) && !reader_remaining(&r));
+        assert_true(got.caller.db == sent.caller.db && got.late == sent.late);
+        assert_int_equal(got.promised, sent.promised);
+    }
+}
+
 TEST(batches_of_commands_and_replies_survive_a_round_trip)
 {
     struct buf b = {0}, storage = {0};

@@ -33,7 +33,7 @@ PATIENCE_S = 180  # for anything that only a hang delays this long
 def choose_layout(rng):
     nodes, replicas, witness = rng.choice([(3, 3, False)] * 4 + [(3, 3, True), (4, 3, False), (5, 3, False), (5, 5, False)])
     return Layout(nodes, replicas, rng.choice([1, 2, 4, 16]) if nodes == replicas else rng.choice([4, 16]), witness,
-                  rng.choice(["auto", "epoll"]), rng.choice(["lease", "lease", "quorum"]), rng.choice([1, 3]))
+                  rng.choice(["auto", "epoll"]), rng.choice(["quorum", "quorum", "lease"]), rng.choice([1, 3]))
 
 
 def figure(node, name):

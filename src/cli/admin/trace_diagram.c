@@ -75,7 +75,7 @@ static void draw_leader_step(struct drawing *g, const struct client_reply *s, do
     struct diagram *p = &g->diagram;
     int node = node_lane(g, s, "node", "replica");
     if (is(s, "step", "evaluate")) diagram_add_event(p, at, node, node, "evaluates");
-    if (is(s, "step", "confirm")) diagram_add_event(p, at, node, node, "checks its lease");
+    if (is(s, "step", "confirm")) diagram_add_event(p, at, node, node, "confirms that it leads");
     if (is(s, "step", "propose"))
         diagram_add_event(p, at, node, node, text("proposes ", s, "position").of);
     if (is(s, "step", "accept")) diagram_add_event(p, at, g->leader, node, "Accept");

@@ -35,7 +35,7 @@ static const struct {
     {"profile", "default|small", "The nodes' profile, as for `synod server`. Default: default."},
     {"io", "auto|uring|epoll", "The nodes' I/O backend. Default: auto."},
     {"read-mode", "lease|quorum",
-     "How a leader confirms its leadership for a read. Default: lease."},
+     "How a leader confirms its leadership for a read. Default: quorum."},
     {"redirect", "forward|moved",
      "Whether nodes forward a command to its leader or reply with MOVED. Default: forward."},
     {"log-level", "LEVEL",

@@ -320,8 +320,10 @@ static void add_tuning_options(struct buf *all, struct server_options *o, struct
                  "Default: auto."},
         {"read-mode", OPTION_CHOICE, &t->read_mode, .choices = read_mode_choices,
          .value = "lease|quorum", .rare = true,
-         .help = "How a leader confirms its leadership for a read: with a time-based lease, or "
-                 "with a round trip to a quorum, which does not depend on clocks. Default: lease."},
+         .help =
+             "How a leader confirms its leadership for a read: with a quorum, or with a lease. A "
+             "lease saves a round trip between regions, but allows stale reads if a clock "
+             "stops, as in a paused virtual machine. Default: quorum."},
         {"redirect", OPTION_CHOICE, &t->redirect, .choices = redirect_choices,
          .value = "forward|moved", .rare = true,
          .help = "How to handle a command whose key has its leader on another node: forward the "
@@ -342,7 +344,8 @@ static void add_tuning_options(struct buf *all, struct server_options *o, struct
                  "overflow:NAME). Default: none."},
         {"slow-timers", OPTION_NUMBER, &o->slow_timers, 1, 5, .value = "N", .rare = true,
          .help = "For tests only: multiply the lease, the election timeout and the heartbeat "
-                 "interval by N. Reads may be stale unless all nodes have the same N. Default: 1."},
+                 "interval by N. Reads by lease may be stale unless all nodes have the same N. "
+                 "Default: 1."},
         {"seeds-wait", OPTION_NUMBER, &o->seeds_wait_ms, 1, 60000, .value = "DURATION",
          .unit = QUANTITY_MILLISECONDS, .rare = true,
          .help = "For tests only: how long the first seed listens for the members of an existing "
@@ -528,7 +531,7 @@ static int parse(struct server_options *o, struct options_text *text, int argc, 
     struct tuning tuning = {.cores = 1,
                             .scripting = 1,
                             .io = SERVER_IO_AUTO,
-                            .read_mode = SERVER_READ_LEASE,
+                            .read_mode = SERVER_READ_QUORUM,
                             .log_level = LOG_LEVEL_INFO};
     struct tls_choices tls = {.prefers = 1};
     struct redis_conf redis = {argv[0], o, text,

@@ -9,7 +9,7 @@
 
 static const char *const no_yes[] = {"no", "yes", NULL};
 static const char *const log_levels[] = {"debug", "verbose", "notice", "warning", "nothing", NULL};
-static const char *const read_modes[] = {"lease", "quorum", NULL};
+static const char *const read_modes[] = {"quorum", "lease", NULL};
 
 const struct setting setting_table[SETTING_COUNT] = {
     [SETTING_ACL_LOG_ENTRIES] = {"acllog-max-len", SETTING_INTEGER, "128", 0, 10000,
@@ -73,7 +73,7 @@ const struct setting setting_table[SETTING_COUNT] = {
              "With yes, a follower evaluates its clients' reads itself, after one round trip to "
              "the leader for each batch. With no, it forwards them. Reads are linearizable in "
              "both cases."},
-    [SETTING_READ_MODE] = {"read-mode", SETTING_CHOICE, "lease", .choices = read_modes,
+    [SETTING_READ_MODE] = {"read-mode", SETTING_CHOICE, "quorum", .choices = read_modes,
                            .help = "How a leader confirms its leadership for a read. See "
                                    "--read-mode."},
     [SETTING_SCRIPT_TIME_MS] = {"busy-reply-threshold", SETTING_INTEGER, "5000", 1, 600000,

@@ -74,8 +74,8 @@ void settings_init(struct node *n)
 {
     struct settings *all = n->cluster.settings =
         mem_zalloc(sizeof *all + setting_id_count() * sizeof *all->value);
-    if (n->config.read_mode == NODE_READ_QUORUM)
-        parameters_append(&all->startup, BYTES("read-mode"), BYTES("quorum"));
+    if (n->config.read_mode == NODE_READ_LEASE)
+        parameters_append(&all->startup, BYTES("read-mode"), BYTES("lease"));
     SCOPED_BUF shared = {0}; /* cluster/file_edits.h puts these into the cluster map */
     struct parameter p;
     struct setting_key key;

@@ -231,8 +231,8 @@ static void on_answer(void *ctx, struct parsed_reply got)
     round_check(r);
 }
 
-/* The router treats the round like any other read. The answer therefore needs the leader's lease or
- * a quorum, and waits during a snapshot's freeze. The round is resent after a failover. */
+/* The router treats the round like any other read. The answer is therefore confirmed,
+ * and waits during a snapshot's freeze. The round is resent after a failover. */
 static void round_send(struct round *r)
 {
     struct group_rounds *f = r->owner;
@@ -241,7 +241,7 @@ static void round_send(struct round *r)
     SCOPED_BUF head = {0};
     const struct group *g = group_find(n, r->group);
     if (!g) return round_end(r, false);
-    /* A leader without a lease needs up to two round trips to its quorum. */
+    /* A leader may need up to two round trips to its quorum. */
     uint64_t timeout = ROUND_TIMEOUT_NS + leader_allowance(g) + node_cluster_allowance(n);
     r->number = ++state_of(n)->sent;
     if (!r->is_urgent) r->delays_until = n->now + CUT_SHARE_NS + leader_allowance(g) / ROUNDS_MAX;

@@ -575,14 +575,25 @@ end_failed_command(struct evaluation *run, size_t reply_at, enum shard_result re
     return EVAL_DONE;
 }
 
+/* Returns true if no client sees the result unless a later command succeeds in the same term. That
+ * is EXEC for WATCH, and the validation or the commit for a plain LOCK outside BEGIN. */
+static bool is_confirmed_later(const struct evaluation *run)
+{
+    if (run->command->kind != CMD_IS_LOCK) return run->group->node->view.begins_watch;
+    struct lock_args lock = lock_args_decode(run->args);
+    return !lock_is_interactive(&lock) && !lock.page.type;
+}
+
 /* `has_run` is false for the error reply of a command that had no effect. */
 static void set_barrier(const struct evaluation *run, bool has_run, uint64_t seen_position,
                         const struct reply_barrier *watchers, struct reply_barrier *barrier)
 {
     struct group *g = run->group;
     uint64_t visible_position = has_run ? g->shard->depends_on : 0;
-    *barrier =
-        group_barrier(g, seen_position, (has_run && view_wrote(&g->node->view)) || run->marks);
+    bool wrote = (has_run && view_wrote(&g->node->view)) || run->marks;
+    bool is_confirmed = run->o->is_confirmed || (has_run && is_confirmed_later(run));
+    *barrier = is_confirmed && !wrote ? group_confirmed_barrier(g, seen_position)
+                                      : group_barrier(g, seen_position, wrote);
     if (command_is_from_client(run->command)) barrier->open_position = g->shard->next;
     barrier->visible_position = visible_position;
     barrier->invalidation_round = watchers->invalidation_round;

@@ -18,8 +18,9 @@
 #include <errno.h>
 #include <stdio.h>
 
-#define ENTRIES_MAX 1024
-#define FETCH_PAUSE (500 * MS)
+#define ENTRIES_MAX    1024
+#define FETCH_PAUSE    (500 * MS)
+#define FAST_WRITE_MAX (1 * MS)
 /* Longer than THRIFTY_HEDGE_NS, so that the next entry avoids a follower that was slow. */
 #define GROUP_COMMIT_WAIT_MAX (5 * MS)
 
@@ -108,7 +109,9 @@ static void fx_send(struct group *g, const struct paxos_effect *fx)
         trace_sent(g, fx->message->entries[fx->message->entry_count - 1].position, node);
     struct shared_buf *attached[PAXOS_ENTRIES_MAX];
     uint32_t count = attachments_of_message(g, fx->message, attached);
-    if (fx->after_lsn <= g->wal.lsn_synced) {
+    bool is_due = fx->after_lsn <= g->wal.lsn_synced;
+    bool is_ack = fx->message->type == PAXOS_CONFIRMED;
+    if (is_due && !is_ack) {
         (thrifty_may_delay(g, fx->message, node) ? peer_put_paxos_lazy : peer_put_paxos_attached)(
             g->node, node, g->id, fx->message, attached, count);
         return;
@@ -117,7 +120,10 @@ static void fx_send(struct group *g, const struct paxos_effect *fx)
     buf_clear(frame);
     for (uint32_t i = 0; i < count; i++) buf_append_bytes(frame, shared_buf_bytes(attached[i]));
     wire_put_paxos(frame, g->id, fx->message, shared_buf_bytes, true);
-    deferred_push(g, fx, node, buf_bytes(frame));
+    if (is_due)
+        peer_send_ack(g->node, node, buf_bytes(frame));
+    else
+        deferred_push(g, fx, node, buf_bytes(frame));
 }
 
 void group_fetch(struct group *g, uint16_t replica)
@@ -489,12 +495,15 @@ static void propose(struct group *g)
     uint64_t hash = hash64(shared_buf_bytes(v), 0);
     if (attached.size) attachments_add(g, hash, attached);
     g->node->stats.effects_bytes += v->size;
-    g->leadership.dirty = false;
+    g->leadership.dirty = g->leadership.has_unconfirmed_reads = false;
     if (!g->sample.position)
         g->sample.position = g->shard->next, g->sample.proposed_at = g->node->now;
     shard_proposed(g->shard);
-    group_step(g, &(struct paxos_event){
-                      .type = PAXOS_EV_PROPOSE, .value = v, .size = v->size, .hash = hash});
+    group_step(g, &(struct paxos_event){.type = PAXOS_EV_PROPOSE,
+                                        .seq = g->leadership.read_open++,
+                                        .value = v,
+                                        .size = v->size,
+                                        .hash = hash});
 }
 
 /* Proposes the desired membership once the open batch is empty, because evaluated writes are
@@ -513,8 +522,8 @@ static void reconfigure(struct group *g)
                                         .hash = hash64(shared_buf_bytes(v), 0)});
 }
 
-/* Confirms this iteration's reads. They are valid if the lease still holds now, after they were
- * executed. Otherwise a quorum must confirm the leadership. */
+/* Has a quorum confirm this iteration's reads. With `read-mode lease`, it is enough that the lease
+ * still holds now, after they were executed. */
 static void confirm_reads(struct group *g)
 {
     struct node *n = g->node;
@@ -531,10 +540,22 @@ static void confirm_reads(struct group *g)
     g->leadership.read_open++;
 }
 
+/* Returns true if reads should wait for the open batch instead of a round. Its entry confirms them
+ * without further messages, but is worth the wait only with a fast disk. */
+static bool batch_confirms_soon(const struct group *g)
+{
+    const struct node *n = g->node;
+    size_t size = g->shard->batch.size;
+    return size && size <= WIRE_CHUNK_BYTES &&
+           setting_number(n, SETTING_READ_MODE) == NODE_READ_QUORUM &&
+           u64_max(n->cluster.health.write_us * 1000, wal_write_age(n->wal, n->now)) <=
+               FAST_WRITE_MAX;
+}
+
 void group_end_iteration(struct group *g)
 {
     if (!g->leading || g->broken) return;
-    if (g->leadership.has_unconfirmed_reads) confirm_reads(g);
+    if (g->leadership.has_unconfirmed_reads && !batch_confirms_soon(g)) confirm_reads(g);
     if (g->leading && g->shard->batch.size) propose(g);
     if (g->leading && g->reconcile.desired_config.size) reconfigure(g);
     if (g->leading && g->leadership.successor && !g->shard->batch.size &&

@@ -101,6 +101,8 @@ int64_t group_commit_ms(struct group *g);
  * may be sent. `seen_position` is the last log index that the command depends on. Also schedules
  * the replication of a write or, for a read, the check that this node is still the leader. */
 struct reply_barrier group_barrier(struct group *g, uint64_t seen_position, bool wrote);
+/* Like group_barrier, for a read that needs no such check. */
+struct reply_barrier group_confirmed_barrier(const struct group *g, uint64_t seen_position);
 /* Returns the state of a command's delayed reply: it may be sent (READY), it must wait (WAIT), the
  * command certainly had no effect (NOT_DONE), or the command is a write whose outcome is unknown
  * because this node stopped leading (UNKNOWN). */
@@ -370,6 +372,7 @@ struct eval_options {
     const struct publisher *publisher; /* orders the command's messages; may be NULL */
     bool long_running; /* known to be slow: return EVAL_LONG_RUNNING as early as possible */
     bool is_pipelined; /* earlier commands of its connection have no reply yet */
+    bool is_confirmed; /* its sender has confirmed the leadership (paxos_is_confirmed_by) */
     bool has_receipt; /* a write that only publishes must still open a log entry, for its receipt */
     bool must_log;    /* so must a write that changes nothing */
     bool cheap_only;  /* return EVAL_LONG_RUNNING above slice_cheap_ns of work */

@@ -84,8 +84,9 @@ void group_term_begin(struct group *g)
     g->leadership.started_at = g->leadership.time_at = g->node->now;
     g->leadership.time_ms = 0;
     g->leadership.exposed = 0;
-    g->leadership.read_confirmed =
-        g->leadership.read_open++; /* read rounds keep rising across terms */
+    /* The numbers keep rising across terms, and 0 stands for a write. */
+    g->leadership.read_confirmed = ++g->leadership.read_open;
+    g->leadership.read_open++;
     g->expiry.resume_ms = 0;
     g->node->replicas.key_uses->leading_since_ms = g->node->wall_ms;
     g->node->stats.elections++;
@@ -199,8 +200,15 @@ struct reply_barrier group_barrier(struct group *g, uint64_t seen_position, bool
         group_wake(g);
     } else {
         h.read_seq = g->leadership.read_open;
-        g->leadership.has_unconfirmed_reads = true;
+        /* The open batch confirms the read at no cost, if the reply waits for it anyway. */
+        bool awaits_batch = seen_position == g->shard->next && g->shard->batch.size;
+        g->leadership.has_unconfirmed_reads |= !awaits_batch;
         group_wake(g);
     }
     return h;
+}
+
+struct reply_barrier group_confirmed_barrier(const struct group *g, uint64_t seen_position)
+{
+    return (struct reply_barrier){g->id, g->term, seen_position, g->leadership.read_confirmed};
 }

@@ -3,7 +3,10 @@
  * others get it with their next message, or within a tick, and write many entries with one sync. A
  * write thus costs about two syncs instead of three. COMMIT messages are delayed in the same way.
  *
- * An entry that is not chosen within THRIFTY_HEDGE_NS is sent to all followers (a hedged request).
+ * So is the CONFIRM message of a read, which therefore wakes one follower of two.
+ *
+ * An entry or a CONFIRM that has no quorum within THRIFTY_HEDGE_NS is sent to all followers (a
+ * hedged request).
  *
  * Messages are only delayed, which Paxos permits, so safety does not depend on this module.
  *

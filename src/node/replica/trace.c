@@ -145,7 +145,7 @@ void trace_report(const struct group *g, const struct timeline *t, struct buf *o
     put_step(out, t, "evaluate", self, t->evaluated, text);
     if (!t->position) {
         put_step(out, t, "confirm", self, t->evaluated,
-                 "leader: nothing written; the leader's lease (or a quorum) confirmed the "
+                 "leader: nothing written; a quorum (or the leader's lease) confirmed the "
                  "leadership after the read");
         return;
     }

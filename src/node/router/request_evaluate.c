@@ -219,6 +219,9 @@ static enum eval_result run(struct request *r, struct group *g, bool cheap_only)
         .long_running = r->offload.long_running,
         .is_pipelined = r->client ? r->seq != r->client->replies.seq : r->receipt.unanswered,
         .has_receipt = r->receipt.boot,
+        .is_confirmed =
+            r->origin.promised &&
+            paxos_is_confirmed_by(g->px, group_replica_on(g, r->origin.node), r->origin.promised),
         .cheap_only = cheap_only,
         .offloaded = offloaded,
         .publisher = &r->order.publisher,

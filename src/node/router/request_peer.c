@@ -39,6 +39,7 @@ void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_c
     r->origin.conn = conn;
     r->origin.id = w->id;
     r->origin.client = w->client;
+    r->origin.promised = w->promised;
     r->receipt.attempt = w->attempt;
     r->receipt.ballot = w->ballot;
     r->receipt.unanswered = w->unanswered;

@@ -61,6 +61,8 @@ bool request_forward(struct request *r, struct group *g)
                              .reply_credit = r->credit.bytes,
                              .shared_args = r->shared_args,
                              .args = r->args};
+    if (g->px && node_cluster_version(n) >= CLUSTER_VERSION_PROMISED)
+        w.promised = paxos_promised(g->px);
     begin_attempt(r, g, &w);
     if (r->wait.replicas) {
         wait_arguments(r, v, text);

@@ -39,6 +39,7 @@ struct request_origin {
     uint64_t id;          /* the request's id at the peer */
     /* the id, usually of the peer's client, whose requests must run in arrival order */
     uint64_t client;
+    paxos_ballot promised; /* as in struct wire_command */
 };
 
 /* The completion callback of a request that a module of this node sent (router.c). */

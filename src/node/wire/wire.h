@@ -210,6 +210,9 @@ struct wire_command {
     paxos_ballot ballot;
     uint32_t unanswered;
     uint32_t waited_ms; /* with an attempt: the part of its deadline that has passed */
+    /* The ballot that the sender's replica had promised when it sent the command, or 0. It may
+     * confirm a read (paxos_is_confirmed_by). Needs CLUSTER_VERSION_PROMISED. */
+    paxos_ballot promised;
     struct publisher publisher;
     uint64_t reply_credit; /* bytes that the sender can accept for the reply */
     /* When sending a forwarded command: the reference-counted buffer that holds the command's last
