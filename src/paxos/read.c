@@ -70,7 +70,7 @@ void read_confirm(struct step_ctx *t, uint64_t seq, uint64_t position)
 bool paxos_is_confirmed_by(const struct paxos *px, uint16_t replica, paxos_ballot ballot)
 {
     int i = paxos_member_of(px, replica);
-    if (!paxos_serving(px) || i < 0 || history_is_foreign(px, replica)) return false;
+    if (!paxos_serving(px) || i < 0 || paxos_shuns(px, replica)) return false;
     if (ballot != px->ballot && !MUTANT(any_promise_confirms)) return false;
     return paxos_count_votes(px, (uint8_t)(1u << px->self | 1u << i)) >=
                paxos_quorum_prepare(&px->opt.config) ||
