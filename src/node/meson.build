@@ -143,7 +143,7 @@ node_sources = files(
   'cluster/merge.c',
   'cluster/pauses.c',
   'cluster/peer_tls.c',
-  'cluster/placement_driver.c',
+  'cluster/move_counts.c', 'cluster/placement_driver.c',
   'cluster/reconcile.c',
   'cluster/relay.c',
   'cluster/replica_lifecycle.c',

@@ -42,7 +42,8 @@ TEST(every_command_is_rejected_before_authentication)
     client_check(admin, "PING", "+PONG\r\n"); /* it connected before the password was set */
 
     client_sendf(k, "*2\r\n$4\r\nAUTH\r\n$1000000");
-    for (int i = 0; i < 20; i++) client_sendf(k, "%01000d", 0);
+    /* One byte above the limit. Further input would reset the connection, and lose the reply. */
+    for (int i = 0; i <= 16; i++) client_sendf(k, "%0*d", i ? 1000 : 327, 0);
     client_expect(k, "-ERR Protocol error: unauthenticated");
     buf_deinit(&reply);
     cluster_deinit(&c);

@@ -5,6 +5,7 @@
 #undef client
 
 #include "cluster.h"
+#include "node/cluster/move_counts.h"
 
 #define PERIOD_MS 200
 #define LARGE     (100u << 10)
@@ -439,4 +440,25 @@ TEST(a_drain_and_a_dead_node_override_holds)
         assert_null(strstr(command(&t, "SYNOD STATUS"), "held_leader"));
         stop(&t);
     }
+}
+
+TEST(moves_are_counted_without_repeats_until_the_nodes_change_or_a_day_has_passed)
+{
+    struct placement_node node[] = {{.id = 1}, {.id = 2}};
+    struct placement_group group[] = {{.id = 0}, {.id = 1}};
+    struct placement_input in = {node, 2, group, 2};
+    struct placement_move out = {0, .add = 2, .drop = 1}, back = {0, .add = 1, .drop = 2};
+    struct move_counts counts = {};
+    for (int by_time = 0; by_time < 2; by_time++) {
+        move_counts_apply(&counts, &in, group, 0);
+        move_counts_add(&counts, &out), move_counts_add(&counts, &out);
+        move_counts_add(&counts, &back);
+        group[0].size++, node[0].room_bytes++;
+        move_counts_apply(&counts, &in, group, MOVE_COUNTS_LIFETIME_NS - 1);
+        assert_true(group[0].balance_moves == 2 && group[1].balance_moves == 0);
+        if (!by_time) node[1].role = PLACEMENT_DOWN;
+        move_counts_apply(&counts, &in, group, by_time ? MOVE_COUNTS_LIFETIME_NS : 0);
+        assert_int_equal(group[0].balance_moves, 0);
+    }
+    move_counts_deinit(&counts);
 }

@@ -531,7 +531,7 @@ static struct client *lose_outcome(struct cluster *c, const char *pipeline)
     cluster_lose_receipts(c);
     set_disk_ms(c, 50);
     client_sendf(k, "%s", pipeline);
-    cluster_run(c, 20);
+    cluster_run(c, 10);
     world_block(c->w, leader, coordinator, true);
     cluster_run(c, 200);
     cluster_kill(c, leader);

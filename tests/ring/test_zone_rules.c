@@ -2,7 +2,7 @@
  * automatic choice of the leaders' zone, and the encoding of both settings. */
 #include "test.h"
 #include "base/prng.h"
-#include "ring/move_counts.h"
+#include "ring/placement.h"
 #include "ring/zones.h"
 
 /* ---- placement ---- */
@@ -474,8 +474,7 @@ static unsigned most_moves_on_full_disks(uint64_t seed)
     struct world w;
     struct placement_move move[GROUPS];
     int64_t disk_bytes[NODES], total = 0;
-    struct move_counts counts = {};
-    unsigned most = 0, moves[GROUPS] = {};
+    unsigned most = 0;
     prng_init(&r, seed);
     world_init(&w, &"abcabcabcab"[prng_below(&r, 7)], 2 + prng_below(&r, 15), 3);
     w.in.options.survive_zone = false;
@@ -491,15 +490,12 @@ static unsigned most_moves_on_full_disks(uint64_t seed)
     w.node[0].role = PLACEMENT_DEAD;
     for (; most < 100; make_move(&w, move), w.next_group = move->group + 1) {
         set_room(&w, disk_bytes);
-        move_counts_apply(&counts, &w.in, w.group, 0);
         plan(&w);
         struct placement_limits limits = {1, 1, w.next_group, has_room, &w};
         if (!placement_first_moves(&w.in, w.target, nullptr, 0, limits, w.scratch, move)) break;
-        if (move->drop == w.node[0].id) continue;
-        move_counts_add(&counts, move);
-        if (++moves[move->group] > most) most = moves[move->group];
+        uint8_t *count = &w.group[move->group].balance_moves;
+        if (move->drop != w.node[0].id && ++*count > most) most = *count;
     }
-    move_counts_deinit(&counts);
     return most;
 }
 
@@ -510,26 +506,6 @@ TEST(balancing_ends_although_a_repair_waits_for_disk_space)
     assert_in_range(most_moves_on_full_disks(44244), 0, PLACEMENT_BALANCE_MOVES_MAX);
     for (uint64_t seed = 1; seed <= test_rounds(400); seed++)
         assert_in_range(most_moves_on_full_disks(seed), 0, PLACEMENT_BALANCE_MOVES_MAX);
-}
-
-TEST(moves_are_counted_without_repeats_until_the_nodes_change_or_a_day_has_passed)
-{
-    struct world w;
-    struct move_counts counts = {};
-    struct placement_move out = {0, .add = 4, .drop = 1}, back = {0, .add = 1, .drop = 4};
-    world_init(&w, "aaaa", 2, 3);
-    for (int by_time = 0; by_time < 2; by_time++) {
-        move_counts_apply(&counts, &w.in, w.group, 0);
-        move_counts_add(&counts, &out), move_counts_add(&counts, &out);
-        move_counts_add(&counts, &back);
-        w.group[0].size++, w.node[0].room_bytes++;
-        move_counts_apply(&counts, &w.in, w.group, MOVE_COUNTS_LIFETIME_NS - 1);
-        assert_true(w.group[0].balance_moves == 2 && w.group[1].balance_moves == 0);
-        if (!by_time) w.node[3].role = PLACEMENT_DOWN;
-        move_counts_apply(&counts, &w.in, w.group, by_time ? MOVE_COUNTS_LIFETIME_NS : 0);
-        assert_int_equal(w.group[0].balance_moves, 0);
-    }
-    move_counts_deinit(&counts);
 }
 
 TEST(the_lanes_of_a_host_share_its_limit_on_moves)

@@ -274,9 +274,12 @@ TEST(overlapping_searches_starve_neither_writers_nor_expiry)
     cluster_deinit(&c);
 }
 
-/* The longest of many overlapping searches, while a document expires or a writer deletes it. */
-static uint64_t longest_search_ms(bool expires)
+enum fate { STAYS, IS_DELETED, EXPIRES };
+
+/* The longest of many overlapping searches, given the fate of a document. */
+static uint64_t longest_search_ms(enum fate fate)
 {
+    bool expires = fate == EXPIRES;
     enum { CLIENTS = 12 };
     struct cluster c;
     struct client *k[CLIENTS];
@@ -286,7 +289,7 @@ static uint64_t longest_search_ms(bool expires)
     if (expires) client_check(writer, "PEXPIRE d:{a} 50", ":1\r\n");
     for (int i = 0; i < CLIENTS; i++) k[i] = client_open(&c, (uint32_t)i % 3);
     for (uint64_t ms = 0; ms < 130; ms++, cluster_run(&c, 1)) {
-        if (ms == 50 && !expires)
+        if (ms == 50 && fate == IS_DELETED)
             client_sendf(writer, "MULTI\r\nDEL d:{a}\r\nSET {d}log 1\r\nEXEC");
         for (uint64_t i = 0; i < CLIENTS && i <= ms; i++) {
             if (sent_ms[i] && now_ms(&c) - sent_ms[i] > longest) longest = now_ms(&c) - sent_ms[i];
@@ -302,11 +305,11 @@ static uint64_t longest_search_ms(bool expires)
 }
 
 /* A waiting search has locked the other groups, so their writers wait as long as it does. One that
- * has seen the key alive runs again, which takes a round trip more. */
-TEST(overlapping_searches_wait_for_expiry_a_round_trip_longer_than_for_a_writer)
+ * has seen the key alive runs again. */
+TEST(overlapping_searches_wait_for_expiry_one_run_longer_than_for_a_writer)
 {
-    enum { ROUND_TRIP_MS = 5 };
-    assert_in_range(longest_search_ms(true), 1, longest_search_ms(false) + ROUND_TRIP_MS);
+    assert_in_range(longest_search_ms(EXPIRES), 1,
+                    longest_search_ms(IS_DELETED) + longest_search_ms(STAYS));
 }
 
 /* ---- long queues of deferred documents ---- */

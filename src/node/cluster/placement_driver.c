@@ -12,7 +12,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/cluster/zones.h"
-#include "ring/move_counts.h"
+#include "node/cluster/move_counts.h"
 #include "node/groups/lost_keys.h"
 #include "node/replica/disk_space.h"
 

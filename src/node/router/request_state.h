@@ -8,6 +8,7 @@
 #include "base/timer.h"
 #include "node/router/router.h"
 #include "node/wire/caller.h"
+#include "paxos/paxos.h"
 #include "redis/command/message.h"
 #include "shard/lock_table.h"
 

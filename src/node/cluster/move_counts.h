@@ -1,8 +1,8 @@
-/* Counts each group's moves for balance, as the input of rule R12 (placement.h). The counts restart
- * when the nodes or the number of groups or replicas change. They also restart once a day, because
- * sizes and loads drift. All zeros is an empty state. Threading: not thread-safe. */
-#ifndef SYNOD_RING_MOVE_COUNTS_H
-#define SYNOD_RING_MOVE_COUNTS_H
+/* Counts each group's moves for balance, as the input of rule R12 (ring/placement.h). The counts
+ * restart when the nodes or the number of groups or replicas change. They also restart once a day,
+ * because sizes and loads drift. All zeros is an empty state. Threading: not thread-safe. */
+#ifndef SYNOD_NODE_CLUSTER_MOVE_COUNTS_H
+#define SYNOD_NODE_CLUSTER_MOVE_COUNTS_H
 
 #include "base/map.h"
 #include "ring/placement.h"

@@ -1,4 +1,4 @@
-#include "ring/move_counts.h"
+#include "node/cluster/move_counts.h"
 #include "base/hash.h"
 #include "base/mem.h"
 
