@@ -105,8 +105,8 @@ static void barrier_place(struct step_ctx *t)
 {
     struct paxos *px = t->px;
     const struct paxos_entry *top = px->last > px->chosen ? log_window_entry(px, px->last) : NULL;
-    /* A no-op that an earlier leader left in the last position can serve as the barrier, because it
-     * now has this ballot and all other entries precede it. */
+    /* Failed elections must not fill the window with no-ops (P12). One that an earlier leader left
+     * in the last position is therefore chosen first, and barrier_reached then adds another. */
     if (!top || top->kind != PAXOS_NOOP) {
         bool reserved = log_window_reserve(t, px->last + 1);
         ASSERT(reserved); /* paxos_window_needed reserves one cell for the barrier */
@@ -245,9 +245,17 @@ static uint64_t own_match(const struct paxos *px)
     return p;
 }
 
-static void start_serving(struct step_ctx *t)
+/* An adopted no-op may have been the barrier of a leader that served. Its entries above it would
+ * still be valid if a later leader adopted them, although this one has answered reads without them.
+ * Only a no-op of this ballot rules that out (P7). */
+static void barrier_reached(struct step_ctx *t)
 {
     struct paxos *px = t->px;
+    if (log_window_entry(px, px->barrier)->origin != px->ballot) {
+        barrier_place(t);
+        px->streamed = px->last;
+        return stream_all(t);
+    }
     px->serving = true;
     px->chain = px->last_valid;
     paxos_emit(t, (struct paxos_effect){.type = PAXOS_FX_SERVING});
@@ -322,7 +330,7 @@ void leader_advance(struct step_ctx *t)
         leader_reconfigured(t, adopted);
         return;
     }
-    if (!px->serving && px->chosen >= px->barrier) start_serving(t);
+    if (!px->serving && px->chosen >= px->barrier) barrier_reached(t);
     log_window_trim(t);
     if (px->chosen == px->streamed) broadcast_chosen(t);
     election_transfer_ready(t);

@@ -37,6 +37,14 @@ static void cut(struct rig *r, uint32_t a, uint32_t b, bool blocked)
     world_block(r->c.w, b, a, blocked);
 }
 
+/* Returns as soon as node `to` serves group 1. */
+static void transfer(struct cluster *c, struct client *k, uint32_t to)
+{
+    client_sendf(k, "SYNOD GROUP TRANSFER 1 %u", node_id(c->member[to].node));
+    client_expect(k, OK);
+    for (int ms = 0; cluster_leader(c, 1) != to; ms++, cluster_run(c, 1)) assert_true(ms < 2000);
+}
+
 TEST(a_leader_whose_clock_has_stopped_serves_no_stale_read)
 {
     static const char *const reads[][2] = {
@@ -75,10 +83,7 @@ TEST(a_transaction_at_a_leader_whose_clock_has_stopped_returns_nothing_stale)
         cluster_run(&c, 3000);
         uint32_t old = cluster_leader(&c, 0);
         struct client *reader = client_open(&c, old), *writer = client_open(&c, (old + 1) % 3);
-        client_sendf(reader, "SYNOD GROUP TRANSFER 1 %u", node_id(c.member[old].node));
-        client_expect(reader, OK);
-        for (int ms = 0; cluster_leader(&c, 1) != old; ms++, cluster_run(&c, 1))
-            assert_true(ms < 2000);
+        transfer(&c, reader, old);
         cluster_isolate(&c, old, true);
         world_pause_with_clock(c.w, old, 60 * SECOND);
         cluster_run(&c, 1500);
@@ -90,6 +95,39 @@ TEST(a_transaction_at_a_leader_whose_clock_has_stopped_returns_nothing_stale)
         client_expect(reader, reads[i][1]);
         cluster_deinit(&c);
     }
+}
+
+/* The transaction has released `b`, so it precedes the write of 2 and the read after that. Its
+ * entry directly follows the barrier, which the restarted followers do not know to be chosen. */
+TEST(a_write_of_a_replaced_leader_stays_lost_once_its_successor_has_served)
+{
+    struct cluster c;
+    SCOPED_BUF reply = {0};
+    cluster_init(&c, 3, 2, 3);
+    cluster_run(&c, 3000);
+    uint32_t old = (cluster_leader(&c, 1) + 1) % 3;
+    struct node *n = c.member[old].node;
+    struct group *g = group_at_slot(n, node_slot(n, BYTES("a")));
+    assert_int_equal(g->id, 1);
+    struct client *k = client_open(&c, old);
+    client_check(k, "MSET a 0 b 1", OK);
+    cluster_run(&c, 1000);
+    transfer(&c, k, old);
+    client_sendf(k, "EVAL \"redis.call('set','a',redis.call('get','b'))\" 2 a b");
+    for (uint64_t next = g->shard->next; g->shard->next == next;) assert_true(world_step(c.w));
+    cluster_isolate(&c, old, true);
+    for (uint32_t i = 1; i < 3; i++) cluster_kill(&c, (old + i) % 3);
+    for (uint32_t i = 1; i < 3; i++) cluster_start(&c, (old + i) % 3);
+    cluster_run(&c, 3000);
+    struct client *other = client_open(&c, (old + 1) % 3);
+    client_check(other, "SET b 2", OK);
+    client_check(other, "GET a", BULK(0));
+    cluster_isolate(&c, old, false);
+    cluster_run(&c, 1000);
+    transfer(&c, other, old);
+    client_sendf(other, "GET a");
+    assert_false(bytes_equal(client_reply(other, &reply), BYTES(BULK(1))));
+    cluster_deinit(&c);
 }
 
 /* The follower still follows the old leader, and the other three nodes have elected a new one. */
