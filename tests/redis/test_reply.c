@@ -250,6 +250,12 @@ TEST(every_failure_has_a_row_whose_code_its_text_shows)
     }
 }
 
+TEST(failures_keep_the_numbers_that_older_nodes_send)
+{
+    assert_int_equal(FAILURE_REPLY_LOST, 64);
+    assert_int_equal(FAILURE_LOGIN_ENDED, 65);
+}
+
 TEST(a_code_is_a_whole_first_word)
 {
     assert_int_equal(error_code_of(BYTES("UNKNOWN")), ERROR_UNKNOWN);

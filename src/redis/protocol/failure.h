@@ -72,8 +72,7 @@ enum __attribute__((packed)) failure {
     FAILURE_SCRIPTING_DISABLED,
     FAILURE_MAX_CLIENTS,
     FAILURE_INTERNAL,
-    FAILURE_NOAUTH, /* general */
-    FAILURE_LOGIN_ENDED,
+    FAILURE_NOAUTH,        /* general */
     FAILURE_NOPERM,        /* general */
     FAILURE_SCRIPT_NOPERM, /* general: the same for redis.call, with the code that Redis uses */
     FAILURE_EXEC_LIMIT,    /* general: a limit discards a MULTI block */
@@ -134,6 +133,9 @@ enum __attribute__((packed)) failure {
      * part of its work. Its coordinator then runs it again, unless the client has disconnected. */
     FAILURE_PARTLY_DONE,
     FAILURE_REPLY_LOST, /* its receipt has no reply (node/router/leader_receipts.h) */
+
+    /* Later additions, of any outcome */
+    FAILURE_LOGIN_ENDED,
 
     FAILURE_COUNT
 };
