@@ -242,6 +242,24 @@ TEST(a_restart_applies_the_edits_of_the_acl_file_and_nothing_else)
     cluster_deinit(&c);
 }
 
+TEST(an_edit_of_rights_keeps_the_logins_that_commands_have_changed)
+{
+    struct cluster c;
+    prepare_with_file(&c, 1, "user default on nopass ~* +@all\nuser a on >1\nuser b on >1\n");
+    client_check(client_open(&c, 0), "ACL SETUSER a resetpass >2\r\nACL SETUSER b off", OK OK);
+    expect_prefix(client_open(&c, 0), "CONFIG SET requirepass p", "+OK");
+    restart_with_users(&c, "user default on nopass ~* +@all -keys\nuser a on >1 +get\n"
+                           "user b on >1 +get\n");
+    struct client *k = client_open(&c, 0);
+    expect_prefix(k, "GET k", "-NOAUTH");
+    expect_prefix(k, "AUTH p", "+OK");
+    expect_prefix(k, "KEYS *", "-NOPERM");
+    expect_login(&c, 0, "a 1", false);
+    expect_login(&c, 0, "a 2", true);
+    expect_login(&c, 0, "b 1", false);
+    cluster_deinit(&c);
+}
+
 TEST(a_restart_does_not_repeat_an_edit_that_acl_load_has_applied)
 {
     struct cluster c;

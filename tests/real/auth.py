@@ -9,6 +9,7 @@ import select
 import signal
 import socket
 import sys
+import time
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from harness import Conn, expect, free_ports, main, options_parse, refused, run, scenario, until
@@ -76,6 +77,28 @@ def a_single_host_with_a_password_accepts_no_peer_without_its_secret(env):
     windows.write_bytes(b"\xef\xbb\xbf0123456789abcdef\r\n")
     friend = launch("friend", port + 5, *joins, "--secret-file", windows)
     until(30, "a node with the secret joins", lambda: card(friend) == b"4111")
+
+
+@scenario(backends=("epoll",), tag="ci")
+def a_restart_does_not_take_acl_save_for_an_edit(env):
+    for cores, password in (1, "second"), (2, "first"):
+        port, users = free_ports(8), pathlib.Path(env.dir, f"users{cores}")
+        users.write_text("user app on >old\n")
+        args = [env.synod, "server", "--data", f"{users}.data", "--port", port, "--memory", "512mb", "--wal-segment-size", "8mb", "--cores", cores, "--aclfile", users]
+        n = env.spawn(f"before{cores}", [*args, "--requirepass", "first"], port)
+        until(30, "the host serves", lambda n=n: n.do("AUTH", "first") == b"OK")
+        with n.conn() as k:
+            k.pipeline([("AUTH", "first")])
+            time.sleep(3)  # until every lane has joined
+            until(30, "a user is added", lambda k=k: k.pipeline([("ACL", "SETUSER", "gone", "on", ">saved")]) == [b"OK"])
+            steps = ["ACL SETUSER app resetpass >saved", "ACL SAVE", "ACL DELUSER gone", "ACL SETUSER app resetpass >new"]
+            expect(k.pipeline([step.split() for step in steps]) == [b"OK", b"OK", 1, b"OK"])
+        n.signal(signal.SIGTERM)
+        n.ended(30)
+        n = env.spawn(f"after{cores}", [*args, "--requirepass", password], port)
+        until(30, "requirepass applies", lambda n=n, password=password: n.do("AUTH", password) == b"OK")
+        time.sleep(3)  # an edit would now have been applied
+        expect(n.do("AUTH", "app", "new") == b"OK" and n.do("AUTH", "gone", "saved") != b"OK", n.log_text())
 
 
 @scenario(backends=("epoll",), tag="ci")

@@ -24,7 +24,7 @@ struct file_edits {
     uint32_t last_user_id;  /* for struct users_edit; a part of the record */
     bool has_cluster_users; /* this process has had a row of the map, not only its own */
     struct buf users_text;  /* from which present.users was parsed */
-    struct buf loaded_text; /* of file_edits_note_users */
+    struct buf loaded_text; /* of file_edits_note_load */
     bool has_users_file, has_record, awaits_load;
     bool users_are_pending, settings_are_pending;
     uint64_t users_epoch; /* of the map with the pending edit; 0: not accepted yet */
@@ -136,8 +136,10 @@ void file_edits_load_record(struct node *n, struct bytes stored)
 static struct users_edit pending_edit(const struct node *n)
 {
     const struct file_edits *e = n->access.edits;
+    /* Only one lane learns of ACL LOAD or ACL SAVE, so the records of the others are outdated. */
+    bool is_only_file = hosts_is_alone(n) && n->config.lanes.count <= 1;
     return (struct users_edit){buf_bytes(&e->recorded.users), buf_bytes(&e->users_text),
-                               e->last_user_id, hosts_is_alone(n)};
+                               e->last_user_id, is_only_file};
 }
 
 static void record_users(struct node *n, const struct users *cluster)
@@ -175,13 +177,22 @@ static void refresh_users(struct node *n)
     n->hooks.cluster->users_changed(n, buf_bytes(&row));
 }
 
-void file_edits_note_users(struct node *n, struct bytes text)
+void file_edits_note_load(struct node *n, struct bytes text)
 {
     struct file_edits *e = n->access.edits;
     replace(&e->loaded_text, text);
     e->awaits_load = true;
     /* A pending edit ends only when a new row replaces the users that have it. */
     if (!e->users_are_pending) record_load_if_done(n, buf_bytes(&n->access.row), n->access.users);
+}
+
+/* The text may never match the map's row, because it includes this node's requirepass. */
+void file_edits_note_save(struct node *n, struct bytes text)
+{
+    struct file_edits *e = n->access.edits;
+    e->awaits_load = false;
+    load_onto(BYTES(""), text, &e->present.users);
+    if (!e->users_are_pending) record_users(n, n->access.users);
 }
 
 struct users *file_edits_decode_users(struct node *n, struct bytes row)

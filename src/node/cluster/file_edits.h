@@ -33,9 +33,10 @@ void file_edits_free(struct node *n);
 void file_edits_put_record(const struct node *n, struct buf *out);
 void file_edits_load_record(struct node *n, struct bytes stored);
 
-/* Notes that ACL LOAD has read this text, or that ACL SAVE has written it. The text enters the
- * record once the cluster's users match it. */
-void file_edits_note_users(struct node *n, struct bytes text);
+/* Notes that ACL LOAD has read this text. It enters the record once the cluster's users match. */
+void file_edits_note_load(struct node *n, struct bytes text);
+/* Notes that ACL SAVE has written this text, which is therefore no edit. */
+void file_edits_note_save(struct node *n, struct bytes text);
 /* Returns the users of a new row of the map as users_decode does, with any pending edit. */
 [[nodiscard]] struct users *file_edits_decode_users(struct node *n, struct bytes row);
 

@@ -155,7 +155,8 @@ static void load_or_save(struct local_context *l)
                            "ERR this node was started without --aclfile, so there is no file to "
                            "load or save; users are stored durably in the cluster without one");
     int result = (l->handler->variant ? write_file : acl_read_file)(l->n, &text);
-    if (!result) file_edits_note_users(l->n, buf_bytes(&text));
+    if (!result)
+        (l->handler->variant ? file_edits_note_save : file_edits_note_load)(l->n, buf_bytes(&text));
     if (result)
         reply_errorf(l->out, "ERR cannot access the file given by --aclfile: %s",
                      input_error(result));

@@ -202,6 +202,20 @@ static void put_revocations(const struct user *u, const struct user *before,
     if (before->on && !after->on) buf_printf(rules, " off");
 }
 
+/* Appends the rules that restore the passwords and the state of `u`, unless the edit changes them.
+ * An edit of rights alone must not remove a password that a command has set. */
+static void put_kept_logins(const struct user *u, const struct user *before,
+                            const struct user *after, struct buf *rules)
+{
+    if (before->on == after->on) buf_printf(rules, " %s", u->on ? "on" : "off");
+    if (before->nopass != after->nopass ||
+        !bytes_equal(buf_bytes(&before->hashes), buf_bytes(&after->hashes)))
+        return;
+    buf_printf(rules, " %s", u->nopass ? "nopass" : "resetpass");
+    for (size_t at = 0; at < u->hashes.size; at += USER_HASH_SIZE)
+        buf_printf(rules, " #%.*s", USER_HASH_SIZE, u->hashes.data + at);
+}
+
 static bool edit_user(struct users *all, const struct user *before, const struct user *after,
                       bool overrides, struct buf *error)
 {
@@ -210,8 +224,9 @@ static bool edit_user(struct users *all, const struct user *before, const struct
     const struct user *u = users_find(all, name);
     if (users_have_same_rules(before, after)) return true;
     if (overrides || users_have_same_rules(u, before)) {
-        if (!set_user(all, name, BYTES("reset"), error)) return false;
         user_describe(after, &rules);
+        if (u && before) put_kept_logins(u, before, after, &rules);
+        if (!set_user(all, name, BYTES("reset"), error)) return false;
     } else if (u && before) {
         put_revocations(u, before, after, &rules);
     }

@@ -56,9 +56,10 @@ struct users_edit {
     struct bytes before; /* the row of the former file */
     struct bytes after;  /* the text of the present one */
     uint32_t last_id;    /* of the cluster's table at a time when the former file was current */
-    bool is_only_file;   /* no other host has a file */
+    bool is_only_file;   /* no other node or lane has a file */
 };
-/* Repeats the edit of an ACL file on `all`. A user whose line is unchanged stays as it is.
+/* Repeats the edit of an ACL file on `all`. A user whose line is unchanged stays as it is. So
+ * do the passwords, and `on` or `off`, of a user whose line changes in other ways.
  *
  * Unless is_only_file is set, the edit may be older than other changes. From a user that no longer
  * matches its former line, it then only takes away the logins that it removes. It creates no user
