@@ -279,6 +279,8 @@ TEST(an_ambiguous_line_is_refused_with_its_number)
 
 TEST(unusual_values_that_have_one_meaning_are_accepted)
 {
+    assert_int_equal(parse("notify-keyspace-events $KE\n", "redis.conf")->status,
+                     parse("", "redis.conf")->status);
     static const char *const cases[][2] = {
         {"requirepass a#b;c=", "a#b;c="},
         {"requirepass $2y$10$aB", "$2y$10$aB"},

@@ -177,6 +177,7 @@ static int read_line(struct reading *r, enum directive_source source, const char
     const char *wrong = source == DIRECTIVE_REDIS_FILE ? ambiguity_in_redis_file(value)
                                                        : ambiguity_in_synod_file(value);
     if (bytes_equal_nocase(name, "encryption-key-command")) wrong = NULL; /* a shell reads it */
+    if (bytes_equal_nocase(name, "notify-keyspace-events")) wrong = NULL; /* $ is a class */
     if (source == DIRECTIVE_SYNOD_FILE)
         split_synod(value, &a);
     else if (!wrong)
