@@ -89,8 +89,8 @@ def a_restart_does_not_take_acl_save_for_an_edit(env):
         until(30, "the host serves", lambda n=n: n.do("AUTH", "first") == b"OK")
         with n.conn() as k:
             k.pipeline([("AUTH", "first")])
-            time.sleep(3)  # until every lane has joined
             until(30, "a user is added", lambda k=k: k.pipeline([("ACL", "SETUSER", "gone", "on", ">saved")]) == [b"OK"])
+            time.sleep(3)  # until every lane has joined, and has recorded its files
             steps = ["ACL SETUSER app resetpass >saved", "ACL SAVE", "ACL DELUSER gone", "ACL SETUSER app resetpass >new"]
             expect(k.pipeline([step.split() for step in steps]) == [b"OK", b"OK", 1, b"OK"])
         n.signal(signal.SIGTERM)

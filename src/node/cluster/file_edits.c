@@ -21,7 +21,7 @@ struct file_contents {
 
 struct file_edits {
     struct file_contents recorded, present;
-    uint32_t last_user_id;  /* for struct users_edit; a part of the record */
+    uint32_t deletions;     /* for struct users_edit; a part of the record */
     bool has_cluster_users; /* this process has had a row of the map, not only its own */
     struct buf users_text;  /* from which present.users was parsed */
     struct buf loaded_text; /* of file_edits_note_load */
@@ -109,7 +109,7 @@ void file_edits_put_record(const struct node *n, struct buf *out)
     SCOPED_BUF record = {0};
     buf_blob(&record, buf_bytes(&n->access.edits->recorded.users));
     buf_blob(&record, buf_bytes(&n->access.edits->recorded.settings));
-    buf_u32(&record, n->access.edits->last_user_id);
+    buf_u32(&record, n->access.edits->deletions);
     buf_u64(out, hash64(buf_bytes(&record), n->identity.cluster));
     buf_blob(out, buf_bytes(&record));
 }
@@ -122,11 +122,11 @@ void file_edits_load_record(struct node *n, struct bytes stored)
     struct bytes record = reader_blob(&outer);
     struct reader r = reader_of(record);
     struct bytes users = reader_blob(&r), settings = reader_blob(&r);
-    uint32_t last_user_id = reader_u32(&r);
+    uint32_t deletions = reader_u32(&r);
     if (outer.bad || r.bad || hash64(record, n->identity.cluster) != sum) return;
     replace(&e->recorded.users, users);
     replace(&e->recorded.settings, settings);
-    e->last_user_id = last_user_id;
+    e->deletions = deletions;
     e->has_record = true;
     e->users_are_pending = e->has_users_file && !bytes_equal(users, buf_bytes(&e->present.users));
 }
@@ -139,14 +139,14 @@ static struct users_edit pending_edit(const struct node *n)
     /* Only one lane learns of ACL LOAD or ACL SAVE, so the records of the others are outdated. */
     bool is_only_file = hosts_is_alone(n) && n->config.lanes.count <= 1;
     return (struct users_edit){buf_bytes(&e->recorded.users), buf_bytes(&e->users_text),
-                               e->last_user_id, is_only_file};
+                               e->deletions, is_only_file};
 }
 
 static void record_users(struct node *n, const struct users *cluster)
 {
     struct file_edits *e = n->access.edits;
     replace(&e->recorded.users, buf_bytes(&e->present.users));
-    e->last_user_id = cluster->last_id;
+    e->deletions = users_count_deletions(cluster);
     e->users_are_pending = false;
     n->cluster.map.dirty = true;
 }
@@ -200,7 +200,7 @@ struct users *file_edits_decode_users(struct node *n, struct bytes row)
     struct file_edits *e = n->access.edits;
     SCOPED_BUF error = {0};
     struct users *all = users_decode(row);
-    if (!e->users_are_pending && !e->has_cluster_users) e->last_user_id = all->last_id;
+    if (!e->users_are_pending && !e->has_cluster_users) e->deletions = users_count_deletions(all);
     e->has_cluster_users = n->access.epoch;
     record_load_if_done(n, row, all);
     if (has_arrived(n)) record_users(n, all);
@@ -237,14 +237,14 @@ static void on_users_reply(void *ctx, struct parsed_reply result)
 
 static void send_users(struct node *n)
 {
-    char last_id[REPLY_I64_MAX];
+    char deletions[REPLY_I64_MAX];
     struct users_edit edit = pending_edit(n);
     struct bytes words[] = {BYTES("users"),
                             n->access.epoch ? BYTES("") : buf_bytes(&n->access.row),
                             BYTES("edit"),
                             edit.before,
                             edit.after,
-                            bytes_of(last_id, reply_format_i64(last_id, edit.last_id)),
+                            bytes_of(deletions, reply_format_i64(deletions, edit.deletions)),
                             bytes_str(edit.is_only_file ? "only" : "shared")};
     n->access.edits->is_sending = true;
     router_send_args(n, 0, "synod|map", words, COUNT_OF(words), on_users_reply, n);

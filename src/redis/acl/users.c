@@ -233,19 +233,17 @@ static bool edit_user(struct users *all, const struct user *before, const struct
     return !rules.size || set_user(all, name, buf_bytes(&rules), error);
 }
 
-/* Ids are consecutive and never reused, so a gap above `last_id` is a deleted user. */
-static bool has_all_users_since(const struct users *all, uint32_t last_id)
+/* Ids are consecutive from 1, and never reused. */
+uint32_t users_count_deletions(const struct users *all)
 {
-    uint64_t count = 0;
-    for (uint32_t i = 0; i < all->count; i++) count += all->user[i]->id > last_id;
-    return last_id + count == all->last_id;
+    return all->last_id - all->count;
 }
 
 bool users_apply_edit(struct users *all, const struct users_edit *edit, struct buf *error)
 {
     struct users *old = users_decode(edit->before), *new = users_decode(BYTES(""));
     struct map named = {0};
-    bool may_create = has_all_users_since(all, edit->last_id);
+    bool may_create = users_count_deletions(all) == edit->deletions;
     bool good = load_lines(new, edit->after, &named, error);
     for (uint32_t i = all->count; good && i-- > 1;) {
         struct bytes name = bytes_str(all->user[i]->name);
@@ -270,10 +268,10 @@ static bool apply_change(struct users *all, const struct cmd_args *a, struct buf
     if (arg_is(a, 4, "set") && a->count == 7)
         return set_user(all, a->v[5], a->v[6], error) && user_check_names(a->v[6], error);
     if (arg_is(a, 4, "load") && a->count == 6) return users_load(all, a->v[5], error);
-    int64_t last_id;
-    if (arg_is(a, 4, "edit") && a->count == 9 && bytes_to_i64(a->v[7], &last_id))
+    int64_t deletions;
+    if (arg_is(a, 4, "edit") && a->count == 9 && bytes_to_i64(a->v[7], &deletions))
         return users_apply_edit(
-            all, &(struct users_edit){a->v[5], a->v[6], (uint32_t)last_id, arg_is(a, 8, "only")},
+            all, &(struct users_edit){a->v[5], a->v[6], (uint32_t)deletions, arg_is(a, 8, "only")},
             error);
     for (uint32_t i = 5; i < a->count && arg_is(a, 4, "del"); i++) {
         struct user *u = users_find(all, a->v[i]);

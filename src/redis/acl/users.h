@@ -52,10 +52,13 @@ const uint32_t *users_categories(struct users *all);
  * number to `error`. The table is then partly modified and must be discarded. */
 bool users_load(struct users *all, struct bytes text, struct buf *error);
 
+/* Returns the number of users that have ever been deleted from the table. */
+[[nodiscard]] uint32_t users_count_deletions(const struct users *all);
+
 struct users_edit {
     struct bytes before; /* the row of the former file */
     struct bytes after;  /* the text of the present one */
-    uint32_t last_id;    /* of the cluster's table at a time when the former file was current */
+    uint32_t deletions;  /* of the cluster's table at a time when the former file was current */
     bool is_only_file;   /* no other node or lane has a file */
 };
 /* Repeats the edit of an ACL file on `all`. A user whose line is unchanged stays as it is. So
@@ -63,7 +66,7 @@ struct users_edit {
  *
  * Unless is_only_file is set, the edit may be older than other changes. From a user that no longer
  * matches its former line, it then only takes away the logins that it removes. It creates no user
- * if one has come and gone since, because that may be the same. Fails like users_load. */
+ * if one has been deleted since, because that may be the same. Fails like users_load. */
 bool users_apply_edit(struct users *all, const struct users_edit *edit, struct buf *error);
 /* Returns true if both users exist and have the same rules. */
 bool users_have_same_rules(const struct user *a, const struct user *b);
