@@ -279,8 +279,6 @@ TEST(an_ambiguous_line_is_refused_with_its_number)
 
 TEST(unusual_values_that_have_one_meaning_are_accepted)
 {
-    assert_int_equal(parse("notify-keyspace-events $KE\n", "redis.conf")->status,
-                     parse("", "redis.conf")->status);
     static const char *const cases[][2] = {
         {"requirepass a#b;c=", "a#b;c="},
         {"requirepass $2y$10$aB", "$2y$10$aB"},
@@ -295,6 +293,7 @@ TEST(unusual_values_that_have_one_meaning_are_accepted)
     (void)accepted("user a on #2bd806c97f0e00af1a1fc3328fa763a9269723c8db8fac4f93af71db186d6e90\n"
                    "encryption-key-command \"/my tool\" ${KEY} # production",
                    "--data d --config redis.conf");
+    (void)accepted("notify-keyspace-events $KE", "--data d --config redis.conf");
     assert_int_equal(mkdir("~$x #", 0700), 0);
     const struct parsed *p = parse("data \"~$x #/d\"", "--config redis.conf");
     assert_int_equal(rmdir("~$x #"), 0);
