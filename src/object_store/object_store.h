@@ -87,12 +87,12 @@ enum object_status object_store_list(struct object_store *store,
                                      const struct object_listing *listing,
                                      struct object_error *error);
 
-/* What this process has learned of a bucket with versioning. The state only advances. */
+/* Says whether deleted objects may survive as old versions in the bucket. It only increases. */
 enum object_versions : uint8_t {
     OBJECT_VERSIONS_NONE,
     OBJECT_VERSIONS_SEEN,
     OBJECT_VERSIONS_DELETED, /* Every delete so far has removed the object's versions. */
-    OBJECT_VERSIONS_KEPT,    /* One has only hidden them. */
+    OBJECT_VERSIONS_KEPT,    /* At least one delete has only hidden them. */
 };
 [[nodiscard]] enum object_versions object_store_versions(const struct object_store *store);
 
