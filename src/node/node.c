@@ -236,7 +236,8 @@ static const struct cluster_hooks cluster_hooks = {.joined = on_joined,
                                                    .relayed_read = relayed_reads_receive,
                                                    .peer_lost = on_peer_lost,
                                                    .fill_report = status_report,
-                                                   .users_changed = auth_apply_users};
+                                                   .users_changed = auth_apply_users,
+                                                   .map_fetched = auth_recheck_commands};
 
 static bool listen_on(struct node *n, const char *address, const struct io_handler *h,
                       struct io_listener **out, char *error, size_t error_size)

@@ -25,6 +25,9 @@ struct cluster_hooks {
     void (*joined)(struct node *n); /* this node has become a member of an existing cluster */
     /* Called when the ACL users, which are stored in the cluster's metadata, have changed. */
     void (*users_changed)(struct node *n, struct bytes row);
+    /* Called before commands are forwarded to a peer again. They may be later than a change of
+     * users or code that this node has received only after them. */
+    void (*map_fetched)(struct node *n);
     /* Handles a Pub/Sub frame from another node. Returns false if the frame is malformed. */
     bool (*pubsub_frame)(struct peer *p, struct bytes payload);
     /* Handles a frame about client connections. Returns false if the frame is malformed. */
@@ -447,6 +450,12 @@ void ring_on_peer_return(struct peer *p);
 /* Returns true if this node has the maps of a majority of the nodes, and is still in contact with
  * those nodes. It then has every change of a setting that a client has seen confirmed. */
 bool ring_is_confirmed(struct node *n);
+/* Returns true if the peer has yet to report the last change of users, parameters or code, and its
+ * connection to this node is older than that change. */
+[[nodiscard]] bool ring_peer_lacks_rules(const struct peer *p);
+/* Returns true if that change may have been confirmed without the peer. That connection must then
+ * be closed before another of its frames is handled. */
+[[nodiscard]] bool ring_peer_has_missed_rules(const struct peer *p);
 /* Replies to another node's request for the entries of the cluster's metadata that changed after a
  * given version number (epoch). */
 void ring_on_request(struct peer *p, struct bytes payload);

@@ -4,6 +4,8 @@
  *
  * A change of users, settings or code does not wait for an unreachable node. After any loss of
  * contact with a peer, a node therefore fetches that peer's map before it forwards commands to it.
+ * A machine that was paused with its clocks stopped has noticed no such loss, so its peers close
+ * its connections (ring_peer_has_missed_rules).
  *
  * The copy is saved in the file "ring", because a node must know its peers' addresses when it
  * starts. If the file is lost, an initial node falls back on the addresses in its identity, and a
@@ -112,9 +114,19 @@ static void note_changed_settings(struct node *n, const struct ring_settings *ro
                           (unsigned long long)all[i].after);
 }
 
+static void note_changed_rules(struct node *n, uint64_t epoch)
+{
+    n->cluster.map.rules_epoch = u64_max(n->cluster.map.rules_epoch, epoch);
+    n->cluster.map.rules_changed_at = n->now;
+}
+
 static void apply_settings_row(struct node *n, const struct ring_settings *row)
 {
     char error[256];
+    bool has_new_libraries = row->library_changes != n->ring.library_changes;
+    if (has_new_libraries || row->script_flushes != n->ring.script_flushes)
+        note_changed_rules(n, row->epoch);
+    if (has_new_libraries) n->cluster.map.libraries_changed_at = n->now;
     if (row->cluster_version > node_release_version(n)) node_fatal(n, TEXT_VERSION_TOO_OLD);
     if (n->lifecycle.started && n->ring.epoch && row->cluster_version > n->ring.cluster_version)
         node_log_event(n, LOG_LEVEL_INFO, "setting",
@@ -168,10 +180,12 @@ void ring_apply_row(struct node *n, const struct ring_row *row)
         if (n->lifecycle.started && n->ring.epoch)
             event_log_add(n, "setting", -1, -1, "the users or their passwords changed");
         n->access.epoch = row->users.epoch;
+        note_changed_rules(n, row->users.epoch);
         n->hooks.cluster->users_changed(n, row->users.list);
         break;
     case RING_ROW_PARAMETERS:
         if (!settings_apply_row(n, &row->parameters)) return;
+        note_changed_rules(n, row->parameters.epoch);
         break;
     case RING_ROW_COLOCATION: return; /* the identity has the same rules (colocation_rules.c) */
     default: apply_group_row(n, &row->group); break;
@@ -259,6 +273,20 @@ bool ring_is_confirmed(struct node *n)
     return n->ring.epoch && 2 * fetched > all;
 }
 
+bool ring_peer_lacks_rules(const struct peer *p)
+{
+    const struct map_sync_state *map = &p->node->cluster.map;
+    return p->epoch < map->rules_epoch && p->in && p->in_since < map->rules_changed_at;
+}
+
+/* The node that confirms the change may have regarded the peer as silent a little earlier. */
+bool ring_peer_has_missed_rules(const struct peer *p)
+{
+    const struct node *n = p->node;
+    return ring_peer_lacks_rules(p) && n->lifecycle.active &&
+           n->now + 2 * n->config.timing.heartbeat_ms * MS > node_silent_after(n, p->id);
+}
+
 /* Stops this node if it has just started, and the cluster refuses its options. */
 static void check_options(struct node *n)
 {
@@ -324,6 +352,7 @@ void ring_on_rows(struct peer *p, struct bytes payload)
     n->cluster.map.awaited_until = 0;
     if (p->map_is_fetched || !p->out_ready) return;
     p->map_is_fetched = true;
+    n->hooks.cluster->map_fetched(n);
     check_options(n);
     for (uint32_t i = 0; i < n->group_count; i++) group_signal(n->group[i], WAIT_ANY_REASON);
 }

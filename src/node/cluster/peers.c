@@ -231,7 +231,7 @@ void peers_tick(struct node *n)
         struct peer *p = node_peer(n, i);
         if (!p) continue;
         peer_close_if_overdue(p);
-        if (!list_empty(&p->forwarded)) peer_need_heartbeats(p);
+        if (!list_empty(&p->forwarded) || ring_peer_lacks_rules(p)) peer_need_heartbeats(p);
         if (n->lifecycle.active && node_is_silent(n, i)) p->map_is_fetched = false;
         /* the peer connected just as the cluster version rose */
         bool outdated = p->cluster_version < node_cluster_version(n);

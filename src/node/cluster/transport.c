@@ -119,6 +119,8 @@ static size_t take_frames(struct node *n, struct io_conn *c, struct bytes in, st
         bool good = size != SIZE_MAX && wire_open(frame, &type, &payload);
         if (!good)
             n->stats.bad_frames++;
+        else if (*peer && c == (*peer)->in && ring_peer_has_missed_rules(*peer))
+            good = false;
         else
             good = *peer ? peer_on_frame(n, *peer, c, type, payload, whole)
                          : on_handshake_frame(n, c, type, payload, peer);

@@ -241,6 +241,7 @@ static bool may_keep_subscriptions(const struct client *c, const struct user *u)
 struct recheck {
     const struct user *user;
     uint8_t db;
+    bool has_old_code; /* the function libraries have changed since the command arrived */
     bool denied;
 };
 
@@ -252,6 +253,8 @@ static void recheck_command(void *ctx, const struct command *cmd, const struct c
         multi_commands(a, recheck_command, check);
     else if (cmd->kind == CMD_IS_SELECT)
         check->db = (uint8_t)database_of_select(a);
+    else if (cmd->kind == CMD_IS_FCALL)
+        check->denied |= check->has_old_code;
     else if (multi_accepts(cmd) && !(cmd->flags & CMD_SCRIPT))
         check->denied |= user_check_command(check->user, cmd, a, check->db).kind != DENIED_NOTHING;
 }
@@ -260,19 +263,29 @@ static void recheck_command(void *ctx, const struct command *cmd, const struct c
  * they were parsed, but the client can postpone them indefinitely by not reading earlier replies. A
  * command that has no such reply before it ends by its deadline, and is left alone. That does not
  * hold on a node that was cut off, where the command may be later than the change. */
-static bool may_keep_pipeline(const struct client *c)
+static bool may_keep_pipeline(const struct client *c, bool was_cut_off)
 {
+    const struct map_sync_state *map = &c->node->cluster.map;
     struct recheck check = {c->user};
-    bool was_cut_off = !ring_is_confirmed(c->node);
     for (uint32_t i = io_conn_backlog(c->conn) || was_cut_off ? 0 : 1; i < c->replies.count; i++) {
         const struct request *r = client_reply_at(c, i)->request;
         struct cmd_args a;
-        if (!r || r->state == REQUEST_DONE) continue;
+        if (!r || r->state == REQUEST_DONE || r->arrived_at > map->rules_changed_at) continue;
         check.db = r->caller.db;
+        check.has_old_code = was_cut_off && r->arrived_at <= map->libraries_changed_at;
         const struct command *cmd = idempotency_unwrap(r->command, &r->args, &a);
         recheck_command(&check, cmd, &a);
     }
     return !check.denied;
+}
+
+/* Such a command may have reached a leader, so no error would be true. */
+void auth_recheck_commands(struct node *n)
+{
+    LIST_FOR_EACH (struct client, c, &n->clients.all, link)
+        if (!c->closing && !may_keep_pipeline(c, true))
+            client_close_async(c, "its user's rights or its function changed while this node was "
+                                  "unreachable");
 }
 
 /* Returns true if the connection may stay open after the users have changed. An open transaction
@@ -284,7 +297,7 @@ static bool may_stay_connected(const struct client *c, const struct user *old_us
     if ((c->session || c->tracker) && !u->unrestricted && !user_same_permissions(u, old_user))
         return false;
     if (c->subscriber && !may_keep_subscriptions(c, u)) return false;
-    if (!c->user->unrestricted && !may_keep_pipeline(c)) return false;
+    if (!c->user->unrestricted && !may_keep_pipeline(c, !ring_is_confirmed(c->node))) return false;
     if (r && r->command->blocks_on) {
         struct cmd_args a;
         const struct command *cmd = idempotency_unwrap(r->command, &r->args, &a);

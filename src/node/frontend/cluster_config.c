@@ -136,6 +136,13 @@ void cluster_config_send_plain(struct local_context *l, const char *name, struct
     send_change(l, name, &(struct cmd_args){args, count}, true);
 }
 
+/* A leader that is only paused could use the old rules until it is replaced. The wait is bounded,
+ * because a group without a majority must not keep a right from being revoked. */
+static bool awaits_successor(const struct node *n, uint16_t id)
+{
+    return n->now < node_silent_after(n, id) + HOLD_NS && node_may_lead_unseen(n, id);
+}
+
 static bool all_nodes_have_epoch(struct node *n, uint64_t epoch)
 {
     bool all = n->ring.epoch >= epoch;
@@ -143,7 +150,8 @@ static bool all_nodes_have_epoch(struct node *n, uint64_t epoch)
         struct peer *p = node_peer(n, i);
         if (!p || p->epoch >= epoch) continue;
         peer_need_heartbeats(p);
-        if (node_is_reachable(n, i) || peer_may_connect_soon(p)) all = false;
+        if (node_is_reachable(n, i) || peer_may_connect_soon(p) || awaits_successor(n, i))
+            all = false;
     }
     return all;
 }

@@ -67,6 +67,9 @@ void auth_tick(struct node *n);
 /* Replaces the node's ACL users with the cluster-wide user list that is encoded in `row`. Closes
  * the connections that lose a permission on which they depend. */
 void auth_apply_users(struct node *n, struct bytes row);
+/* Closes the connections whose unfinished commands use a right or a function that has changed since
+ * they arrived. Call it when contact with a peer has been restored. */
+void auth_recheck_commands(struct node *n);
 /* Appends the SHA-256 hash of the password as USER_HASH_SIZE hexadecimal digits. */
 void auth_hash(struct bytes password, struct buf *out);
 /* Sets the user of a new connection, or after RESET: the user that its TLS client certificate

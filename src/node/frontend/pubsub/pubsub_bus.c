@@ -511,18 +511,6 @@ static void finish_synced_requests(struct node *n)
     }
 }
 
-/* A node that the map calls dead may only be cut off, together with the majority of a group. */
-static bool may_lead_unseen(const struct node *n, uint16_t id)
-{
-    for (uint32_t i = 0; i < n->group_count; i++) {
-        const struct group *g = n->group[i];
-        if (paxos_config_member(&g->row.config, id) >= 0 && g->row.slot_lo < g->row.slot_hi &&
-            n->slot_group[g->row.slot_lo] == g->id && !group_leader_is_reachable(g))
-            return true;
-    }
-    return false;
-}
-
 /* Returns true if every other node sends its invalidations to this one, and has done so without a
  * gap since the last loop iteration. */
 static bool receives_all_invalidations(struct node *n)
@@ -533,8 +521,8 @@ static bool receives_all_invalidations(struct node *n)
         struct peer *p = connected_peer(n, i);
         uint8_t state = node_row(n, i)->state;
         if (!node_peer(n, i) || node_row(n, i)->witness) continue;
-        if (!p &&
-            (state == RING_NODE_REMOVED || (state == RING_NODE_DEAD && !may_lead_unseen(n, i))))
+        if (!p && (state == RING_NODE_REMOVED ||
+                   (state == RING_NODE_DEAD && !node_may_lead_unseen(n, i))))
             continue;
         /* This node must notice a partition no later than the writers, which then stop waiting. */
         if (p) peer_need_heartbeats(p);
