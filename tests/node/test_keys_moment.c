@@ -77,3 +77,18 @@ TEST(a_key_that_a_scan_in_a_transaction_has_left_out_is_not_listed_again)
     client_check(k, "KEYS a\r\nSCAN 0 MATCH a COUNT 100", "*0\r\n*2\r\n$1\r\n0\r\n*0\r\n");
     cluster_deinit(&c);
 }
+
+TEST(a_count_that_has_waited_a_second_ends_with_its_connection)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 4, 3);
+    cluster_run(&c, 4000);
+    struct client *k = client_open(&c, 0);
+    cluster_isolate(&c, 0, true);
+    client_sendf(k, "DBSIZE");
+    cluster_run(&c, 1200);
+    client_half_close(k);
+    cluster_run(&c, 100);
+    assert_true(bytes_starts_with(buf_bytes(&k->got), "-TRYAGAIN the client has disconnected"));
+    cluster_deinit(&c);
+}

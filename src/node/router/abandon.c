@@ -48,10 +48,12 @@ static bool has_timed_out(struct client *c)
     return since < n->now && n->now - since >= TIMED_OUT_AFTER + node_txn_allowance(n);
 }
 
-/* Only the leader knows whether it has offloaded a forwarded read. */
+/* Only the leader knows whether it has offloaded a forwarded read. A transaction for KEYS or DBSIZE
+ * may be short, but delays all writers of its database. */
 static bool may_compute_long(const struct request *r)
 {
     return r->offload.long_running || r->command->fanout == CMD_FANOUT_SCATTER ||
+           (r->owner.transaction && r->command->flags & CMD_SCANS_KEYSPACE) ||
            (r->state == REQUEST_FORWARDED && !(r->command->flags & CMD_FAST));
 }
 
