@@ -35,7 +35,7 @@
  * docs/internals/formats.md lists what each version adds. */
 #define CLUSTER_VERSION          28 /* the highest cluster version that this build supports */
 #define CLUSTER_VERSION_MIN      27 /* the lowest at which it runs; see upgrade.h for older data */
-#define CLUSTER_VERSION_PROMISED 28 /* adds wire_command.promised */
+#define CLUSTER_VERSION_PROMISED 28 /* adds wire_command.promised and caller.is_woken */
 
 enum ring_node_state {
     RING_NODE_FREE, /* no node has this id */

@@ -1,6 +1,7 @@
 /* Blocking commands. Each item goes to exactly one blocked client or stays in its key. Failovers
  * and splits are invisible to blocked clients. */
 #include "cluster.h"
+#include "node/groups/groups.h"
 
 #include <stdlib.h>
 
@@ -86,7 +87,7 @@ TEST(a_spuriously_woken_client_keeps_its_place_in_the_queue)
     cluster_deinit(&c);
 }
 
-/* Returns how many items a distant client misses after it has lost one to a direct pop. A nearer
+/* Returns how many items a distant client misses after it has lost one to a script. A nearer
  * consumer is always waiting, and an item arrives every `period_ms`. */
 static uint32_t items_missed_by_a_distant_client(uint32_t period_ms)
 {
@@ -102,7 +103,7 @@ static uint32_t items_missed_by_a_distant_client(uint32_t period_ms)
     cluster_run(&c, 200);
     client_sendf(client_open(&c, leader), "RPUSH q x");
     cluster_run(&c, 5);
-    client_sendf(client_open(&c, leader), "LPOP q");
+    client_sendf(client_open(&c, leader), "EVAL \"redis.call('lpop','q')\" 1 q");
     uint32_t pushes = 0;
     for (; !distant->got.size && pushes < 20; pushes++) {
         cluster_run(&c, period_ms);
@@ -120,6 +121,45 @@ TEST(a_distant_client_that_has_lost_an_item_returns_to_the_head_of_the_queue, CI
 }
 
 /* The client is woken by an item that is gone again when its command is retried. */
+/* The later consumer is at the leader, so its command arrives long before the woken one. */
+TEST(a_consumer_that_arrives_after_the_push_does_not_take_the_item_of_a_blocked_client)
+{
+    static const struct {
+        const char *wait, *push, *later;
+    } all[] = {
+        {"BLPOP q 0", "RPUSH q item", "BLPOP q 0.5"},
+        {"BLPOP q 0", "RPUSH q item", "LPOP q"},
+        {"BLPOP q 0", "RPUSH q item", "IDEMPOTENT t RPOP q"},
+        {"BLPOP q 0", "RPUSH q item", "MULTI\r\nLPOP q\r\nEXEC"},
+        {"BLPOP q 0", "RPUSH q item", "LMOVE q {q}x LEFT LEFT"},
+        {"BLPOP q 0", "RPUSH q item", "BLMOVE q x LEFT LEFT 0.5"},
+        {"BLMOVE q x LEFT LEFT 0", "RPUSH q item", "BLMOVE q x LEFT LEFT 0.5"},
+        {"IDEMPOTENT u BLPOP q 0", "RPUSH q item", "IDEMPOTENT t BLPOP q 0.5"},
+        {"BZPOPMIN q 0", "ZADD q 1 item", "ZPOPMAX q"},
+        {"XREADGROUP GROUP g a BLOCK 0 STREAMS {q}s >", "XADD {q}s * k item",
+         "XREADGROUP GROUP g b BLOCK 500 STREAMS {q}s >"},
+    };
+    for (size_t i = 0; i < sizeof all / sizeof *all; i++) {
+        struct cluster c;
+        cluster_init_zones(&c, "a,b,c", 4, 0, 10);
+        cluster_run(&c, 4000);
+        struct node *n = c.member[0].node;
+        uint32_t leader = cluster_leader(&c, group_at_slot(n, node_slot(n, BYTES("q")))->id);
+        struct client *pusher = client_open(&c, leader), *later = client_open(&c, leader);
+        client_check(pusher, "XGROUP CREATE {q}s g $ MKSTREAM", "+OK\r\n");
+        struct client *blocked = wait_for(&c, (leader + 1) % 3, all[i].wait);
+        cluster_run(&c, 100);
+        client_sendf(pusher, "%s", all[i].push);
+        cluster_run(&c, 2);
+        client_sendf(later, "%s", all[i].later);
+        cluster_run(&c, 1000);
+        if (!bytes_glob(BYTES("*item*"), buf_bytes(&blocked->got), false))
+            fail_msg("%s has taken the item of %s", all[i].later, all[i].wait);
+        assert_true(later->got.size);
+        cluster_deinit(&c);
+    }
+}
+
 TEST(client_unblock_works_at_any_moment_of_a_wake_up)
 {
     struct cluster c;

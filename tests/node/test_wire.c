@@ -59,17 +59,19 @@ TEST(a_report_survives_a_round_trip)
 
 TEST(a_command_carries_its_senders_promise_beside_any_database)
 {
-    for (uint8_t i = 0; i < 8; i++) {
+    for (uint8_t i = 0; i < 16; i++) {
         SCOPED_BUF rows = {0}, storage = {0};
-        struct wire_command sent = {.caller = {.version = 2, .db = i & 1 ? 63 : 0},
-                                    .late = i & 2,
-                                    .promised = i & 4 ? paxos_ballot_make(300, 2) : 0};
+        struct wire_command sent = {
+            .caller = {.version = 2, .db = i & 1 ? 63 : 0, .is_woken = i & 8},
+            .late = i & 2,
+            .promised = i & 4 ? paxos_ballot_make(300, 2) : 0};
         struct wire_command got = {.promised = 1};
         wire_put_command(&rows, &sent);
         struct reader r = reader_of(buf_bytes(&rows));
         assert_true(wire_get_command(&r, &got, &storage) && !reader_remaining(&r));
         assert_true(got.caller.db == sent.caller.db && got.late == sent.late);
         assert_int_equal(got.promised, sent.promised);
+        assert_int_equal(got.caller.is_woken, sent.caller.is_woken);
     }
 }
 

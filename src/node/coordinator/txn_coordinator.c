@@ -579,7 +579,7 @@ static struct transaction *begin_with(struct request *r, enum trace_form traced)
     struct node *n = r->node;
     request_claim_parent(r);
     struct transaction *t = transaction_new(n, TXN_KIND_COMMAND, r);
-    t->start = txn_age(n);
+    t->start = r->caller.is_woken ? txn_age_after_wakeup(n) : txn_age(n);
     r->trace.form = traced;
     if (traced) txn_trace_begin(t);
     return t;

@@ -379,6 +379,7 @@ static void retry_command(struct blocked *b, struct bytes key)
     SCOPED_BUF copy = {0};
     buf_append_bytes(&copy, key); /* stop_waiting may free `key` */
     b->first_try = false;
+    r->caller.is_woken = b->woken;
     r->client->expects_to_block =
         r->node->now - r->arrived_at > IMMEDIATE_NS + node_cluster_allowance(r->node);
     stop_waiting(b);

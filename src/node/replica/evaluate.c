@@ -482,7 +482,7 @@ static void notify_watchers(const struct evaluation *run, uint64_t seen_position
     /* EXEC detects only later writes, so reads at followers must see the earlier ones.
      * WATCH itself waits only for those that have changed the key's meta row. */
     if (n->view.begins_watch) read_index_expose(g, g->shard->written_high);
-    if (blocked) handoff_begin_command(g, cmd, run->args, run->o->caller.db, run->o->writer);
+    if (blocked) handoff_begin_command(g, cmd, run->args, &run->o->caller, run->o->writer);
     if (wrote)
         replica_wrote(g, &(struct write_origin){cmd, run->args, run->o->writer, run->o->publisher},
                       waits);

@@ -11,9 +11,14 @@
 #define HANDOFF_NS   (45 * MS)
 #define HANDOFFS_MAX 1024u /* per group; further wake-ups delay no command */
 
+uint64_t handoff_ns_max(const struct node *n)
+{
+    return HANDOFF_NS + node_cluster_allowance(n);
+}
+
 static uint64_t deadline_from_now(const struct group *g)
 {
-    return g->node->now + HANDOFF_NS + node_cluster_allowance(g->node);
+    return g->node->now + handoff_ns_max(g->node);
 }
 
 static struct handoffs *handoffs_of(struct group *g)
@@ -79,6 +84,7 @@ void handoffs_clear(struct handoffs *all)
 struct search {
     struct handoffs *all;
     bool only_from_transactions;
+    bool may_pop;       /* hand-offs to clients that pop match all the same */
     uint64_t writer;    /* its own hand-offs match all the same, also by their destinations */
     uint64_t until_max; /* hand-offs with a later deadline are ignored */
     struct handoff *found;
@@ -96,7 +102,7 @@ static void search_item(void *ctx, struct lock_item item)
                            : h->key_hash == hash;
         if (s->writer && h->chain.writer == s->writer)
             matches |= h->destination_hash == hash;
-        else if (s->only_from_transactions && h->chain.writer)
+        else if (s->only_from_transactions && h->chain.writer && !(s->may_pop && h->has_popper))
             continue;
         if (matches && h->chain.until <= s->until_max) s->found = h;
     }
@@ -115,12 +121,12 @@ static struct handoff *search_keys(const struct command *cmd, const struct cmd_a
     return s.found;
 }
 
-/* Returns true for a command that a woken client may have caused. */
-static bool may_serve(const struct command *cmd, const struct cmd_args *a)
+/* Returns true for a command that a woken client has caused. */
+static bool may_serve(const struct command *cmd, const struct cmd_args *a, bool is_woken)
 {
     uint64_t ms;
     if (cmd->kind == CMD_IS_LOCK) return lock_args_decode(a).purpose == LOCK_FOR_BLOCKING;
-    return cmd->kind == CMD_IS_PASS || blocking_timeout(cmd, a, &ms);
+    return cmd->kind == CMD_IS_PASS || (is_woken && blocking_timeout(cmd, a, &ms));
 }
 
 /* Returns the hand-off whose client's transaction has ended with this command, or NULL. */
@@ -139,11 +145,11 @@ static struct handoff *search_transaction(struct group *g, const struct command 
 
 /* Returns the chain of the hand-off that the command has served; its id is 0 if there is none. */
 static struct handoff_chain serve(struct group *g, const struct command *cmd,
-                                  const struct cmd_args *a, uint8_t db)
+                                  const struct cmd_args *a, const struct caller *caller)
 {
     struct search any = {.all = handoffs_of(g), .until_max = UINT64_MAX};
-    struct handoff *h =
-        may_serve(cmd, a) ? search_keys(cmd, a, db, any) : search_transaction(g, cmd, a);
+    struct handoff *h = may_serve(cmd, a, caller->is_woken) ? search_keys(cmd, a, caller->db, any)
+                                                            : search_transaction(g, cmd, a);
     if (!h) return (struct handoff_chain){0};
     struct handoff_chain chain = h->chain;
     /* The last client counts when its transaction ends, so that the writer also sees its changes in
@@ -162,10 +168,10 @@ static bool reply_waits(const struct command *cmd)
 }
 
 void handoff_begin_command(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                           uint8_t db, uint64_t writer)
+                           const struct caller *caller, uint64_t writer)
 {
     struct handoffs *all = handoffs_of(g);
-    if (all->count) all->current = serve(g, cmd, a, db);
+    if (all->count) all->current = serve(g, cmd, a, caller);
     if (all->current.id || cmd->kind == CMD_IS_PASS) return;
     all->current = (struct handoff_chain){++all->last_id, txn_is_group_command(cmd) ? 0 : writer,
                                           deadline_from_now(g), reply_waits(cmd)};
@@ -200,10 +206,11 @@ static bool may_produce(const struct command *cmd)
 }
 
 static void search_command(const struct command *cmd, const struct cmd_args *a, uint8_t db,
-                           uint64_t writer, struct search *s)
+                           uint64_t writer, bool is_woken, struct search *s)
 {
-    bool may_pass = (cmd->first || cmd->flags & CMD_WRAPPER) && !may_serve(cmd, a);
-    s->only_from_transactions = cmd->kind != CMD_IS_LOCK;
+    bool may_pass = (cmd->first || cmd->flags & CMD_WRAPPER) && !may_serve(cmd, a, true);
+    s->only_from_transactions = cmd->kind != CMD_IS_LOCK && !command_has(cmd, CMD_DELIVERS);
+    s->may_pop = cmd->flags & CMD_WRITE && !may_produce(cmd);
     if (!may_produce(cmd)) s->writer = writer;
     for (uint32_t i = 0; i < s->all->count && writer && !s->found; i++) {
         struct handoff *h = &s->all->item[i];
@@ -211,7 +218,7 @@ static void search_command(const struct command *cmd, const struct cmd_args *a, 
             !(may_pass && h->chain.delays_reply))
             s->found = h;
     }
-    if (!s->found && !may_serve(cmd, a)) s->found = search_keys(cmd, a, db, *s);
+    if (!s->found && !may_serve(cmd, a, is_woken)) s->found = search_keys(cmd, a, db, *s);
 }
 
 struct await_search {
@@ -228,7 +235,7 @@ static void search_awaited(void *ctx, const struct blocking_item *item)
 }
 
 bool handoff_delays(struct group *g, const struct command *cmd, const struct cmd_args *a,
-                    uint8_t db, uint64_t writer, uint64_t *until)
+                    uint8_t db, uint64_t writer, bool is_woken, uint64_t *until)
 {
     struct search s = {.all = handoffs_of(g), .until_max = until && *until ? *until : UINT64_MAX};
     if (cmd->kind == CMD_IS_PASS || (txn_is_group_command(cmd) && cmd->kind != CMD_IS_LOCK))
@@ -236,7 +243,7 @@ bool handoff_delays(struct group *g, const struct command *cmd, const struct cmd
     if (blocking_is_internal(cmd))
         blocking_await_items(a, search_awaited, &(struct await_search){&s, db});
     else
-        search_command(cmd, a, db, writer, &s);
+        search_command(cmd, a, db, writer, is_woken, &s);
     if (s.found && until && !*until) *until = deadline_from_now(g);
     return s.found;
 }

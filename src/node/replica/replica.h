@@ -491,6 +491,9 @@ void trace_put_lines(struct reply *out, enum trace_form form, struct bytes text,
  * conflicts. */
 struct txn_id txn_new_id(struct node *n);
 uint64_t txn_age(struct node *n);
+/* Returns the age for the command of a woken client. It is older than the transactions that its
+ * hand-off delays, because those may have locked its other keys meanwhile. */
+[[nodiscard]] uint64_t txn_age_after_wakeup(struct node *n);
 /* Locks the keys of a single-group command exclusively, on behalf of a new transaction with start
  * timestamp `age`. Returns the record of the lock's owner, or NULL if the command must wait. A
  * command that has already waited keeps the timestamp of its place in the lock queue (`claim`,

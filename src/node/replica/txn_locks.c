@@ -38,6 +38,12 @@ uint64_t txn_age(struct node *n)
     return n->replicas.txn_clock;
 }
 
+uint64_t txn_age_after_wakeup(struct node *n)
+{
+    uint64_t age = txn_age(n), lead = handoff_ns_max(n) / MS << AGE_SHIFT;
+    return age > lead ? age - lead : age;
+}
+
 /* ---- before and after an evaluation ---- */
 
 struct slot_check {

@@ -75,9 +75,10 @@ void key_wait_end(struct request *r)
     group_signal(g, WAIT_ANY_REASON);
 }
 
-static void note_destination(void *ctx, const struct blocking_item *item)
+static void note_awaited(void *ctx, const struct blocking_item *item)
 {
     struct handoff *h = ctx;
+    h->has_popper |= (item->kind | 0x20) == 'l' || (item->kind | 0x20) == 'z';
     if ((item->kind | 0x20) == 'l' && item->arg.size)
         h->destination_hash = keys_name_hash(h->db, item->arg);
 }
@@ -90,7 +91,7 @@ void key_wait_wake(void *ctx, void *request)
     if (h) {
         r->key_wait.handoff = h->id;
         h->waiters++;
-        blocking_await_items(&r->args, note_destination, h);
+        blocking_await_items(&r->args, note_awaited, h);
     }
     key_wait_end(r);
 }

@@ -36,6 +36,7 @@ struct obstacle_query {
     bool time_sliced;          /* it must wait if the time slice is used up */
     bool budgeted;             /* it must be checked against the memory budget */
     bool holds_locks;          /* it has already locked its keys */
+    bool is_woken;             /* as in struct caller */
     uint64_t arrived_at;       /* when it reached this node */
     uint64_t writer;           /* replica_writer_id of its client */
     uint64_t *delayed_until;   /* see handoff_delays */
@@ -88,7 +89,7 @@ static inline enum obstacle obstacle_find(struct group *g, struct obstacle_query
         return OBSTACLE_LOG_FULL;
     if (leader_hooks_any(g) && leader_hooks_delay(g, cmd, q.holds_locks)) return OBSTACLE_LOG_FULL;
     if (g->leadership.handoffs.count && !q.holds_locks &&
-        handoff_delays(g, cmd, q.args, q.db, q.writer, q.delayed_until))
+        handoff_delays(g, cmd, q.args, q.db, q.writer, q.is_woken, q.delayed_until))
         return OBSTACLE_HANDOFF;
     if (!q.holds_locks && !txn_may_run(g, cmd, q.args, q.db, q.arrived_at, q.claim))
         return OBSTACLE_LOCKED;

@@ -457,6 +457,7 @@ static enum attempt attempt(struct request *r, struct group *g)
                                    .time_sliced = is_time_sliced(r),
                                    .budgeted = is_for_client(r),
                                    .holds_locks = locked,
+                                   .is_woken = r->caller.is_woken,
                                    .arrived_at = r->arrived_at,
                                    .writer = g->leadership.handoffs.count ? writer_of(r) : 0,
                                    .delayed_until = &r->key_wait.delayed_until,

@@ -49,6 +49,7 @@ void request_from_peer(struct peer *p, struct io_conn *conn, const struct wire_c
     r->command = cmd;
     r->args = w->args;
     r->caller = w->caller;
+    r->caller.is_woken |= node_cluster_version(n) < CLUSTER_VERSION_PROMISED;
     r->writes = (cmd->flags & CMD_WRITE) != 0;
     request_set_deadline(r,
                          waits ? wait_deadline(n, timeout) : deadline_decode(w->waited_ms, n->now));

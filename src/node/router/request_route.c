@@ -61,7 +61,9 @@ bool request_forward(struct request *r, struct group *g)
                              .reply_credit = r->credit.bytes,
                              .shared_args = r->shared_args,
                              .args = r->args};
-    if (g->px && node_cluster_version(n) >= CLUSTER_VERSION_PROMISED)
+    if (node_cluster_version(n) < CLUSTER_VERSION_PROMISED)
+        w.caller.is_woken = false;
+    else if (g->px)
         w.promised = paxos_promised(g->px);
     begin_attempt(r, g, &w);
     if (r->wait.replicas) {

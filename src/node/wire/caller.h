@@ -15,6 +15,7 @@ struct caller {
     uint8_t db;            /* the database in which the command starts */
     uint8_t version;       /* RESP version */
     bool no_touch;         /* CLIENT NO-TOUCH */
+    bool is_woken;         /* a blocking command runs again after a wake-up (replica/handoff.h) */
 };
 
 /* Stands for the connection (wire_command.client) in a read that is sent to a follower; see

@@ -24,7 +24,7 @@ enum lock_purpose {
     LOCK_FOR_ANY,
     LOCK_FOR_BEGIN_READ = 'r',  /* a command between BEGIN and COMMIT that only reads */
     LOCK_FOR_BEGIN_WRITE = 'w', /* such a command that may write */
-    LOCK_FOR_BLOCKING = 'b',    /* a blocking command, such as BLMOVE */
+    LOCK_FOR_BLOCKING = 'b',    /* a blocking command after a wake-up, such as BLMOVE */
     LOCK_FOR_BATCH = 'a',       /* a batch, which also gets the rows of small collections */
 };
 

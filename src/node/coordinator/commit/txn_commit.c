@@ -292,7 +292,7 @@ static enum lock_purpose purpose_of(const struct transaction *t)
     if (t->kind == TXN_KIND_INTERACTIVE)
         return command_may_write(t) ? LOCK_FOR_BEGIN_WRITE : LOCK_FOR_BEGIN_READ;
     if (t->wants_leaves) return LOCK_FOR_BATCH;
-    return transaction_may_block(t) ? LOCK_FOR_BLOCKING : LOCK_FOR_ANY;
+    return t->r->caller.is_woken ? LOCK_FOR_BLOCKING : LOCK_FOR_ANY;
 }
 
 static void send_lock(struct transaction *t, uint32_t i)
