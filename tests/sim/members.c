@@ -55,14 +55,12 @@ static void on_applied(void *ctx, uint32_t group, const struct paxos_entry *entr
 static void on_evaluation(void *ctx, const struct node_evaluation *e)
 {
     struct member *m = ctx;
-    struct node_evaluation copy = *e;
-    /* A node repeats its transaction ids if its disk is erased. No group sees those of a node that
-     * is not active, but it still answers requests that need no group. */
-    if (!node_is_active(m->node)) copy.txn.seq += (uint64_t)m->start_count << 48;
     if (world_dead(m->s->w, m->host)) return;
     if (e->site == EVALUATION_AT_FOLLOWER) client_pools_count_index_read(m->s, e->conn);
     changed_keys_check(m->s, &m->s->changed_keys, e);
-    serial_history_on_evaluation(m->s->serial, &copy);
+    serial_history_on_evaluation(m->s->serial, e);
+    if (e->site == EVALUATION_AT_COORDINATOR)
+        serial_history_set_provisional(m->s->serial, e->txn, node_is_active(m->node) ? nullptr : m);
 }
 
 static void on_eviction(void *ctx, const struct node_eviction *key)
@@ -120,6 +118,7 @@ bool member_start(struct member *m)
     char error[200] = "";
     ASSERT(m->state == MEMBER_DOWN);
     m->start_count++;
+    serial_history_free_provisional_ids(s->serial, m);
     m->stopping = m->killed_in_write = m->knows_of_removal = false;
     for (uint32_t g = 0; g < SIM_GROUPS_MAX; g++) {
         m->observed[g].replica = m->observed[g].seen_replica = 0;

@@ -288,6 +288,27 @@ static struct serial_txn *txn_get(struct serial_history *h, struct txn_id id)
     return t;
 }
 
+void serial_history_set_provisional(struct serial_history *h, struct txn_id id,
+                                    const struct member *m)
+{
+    struct serial_txn *t = h ? map_get(&h->txns, txn_key(id)) : nullptr;
+    if (t) t->provisional_at = m;
+}
+
+/* The events still refer to such a transaction, so it stays in the map under another key. */
+void serial_history_free_provisional_ids(struct serial_history *h, const struct member *m)
+{
+    uint64_t key;
+    void *txn;
+    for (size_t at = 0; h && map_next(&h->txns, &at, &key, &txn);) {
+        struct serial_txn *t = txn;
+        if (t->provisional_at != m) continue;
+        t->provisional_at = nullptr;
+        map_put(&h->txns, hash_mix(key + m->start_count), map_remove(&h->txns, key));
+        at = 0;
+    }
+}
+
 /* A standby's step repeats deletions that the primary made by its own clock, which may be far
  * ahead. The step's last argument is that time, and the step advances all groups to it. */
 static struct circumstances circumstances_of_deletion(const struct node_evaluation *e)

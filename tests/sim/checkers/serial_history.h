@@ -173,6 +173,7 @@ struct serial_txn {
     bool has_time;                /* after BEGIN, it has run a command that is not a PUBLISH */
     struct serial_event *session; /* its evaluation if it began with BEGIN */
     struct buf steps;             /* an array of struct serial_txn_step */
+    const struct member *provisional_at; /* see serial_history_set_provisional */
 };
 
 struct serial_history {
@@ -225,6 +226,12 @@ uint64_t serial_fingerprint(const struct command *c, const struct cmd_args *a);
 /* ---- the nodes' side; `h` may be NULL ---- */
 
 void serial_history_on_evaluation(struct serial_history *h, const struct node_evaluation *e);
+/* A node that is not active yet runs transactions that need no group, and repeats their ids if its
+ * disk is erased. `m` is such a node, or nullptr once it is active. */
+void serial_history_set_provisional(struct serial_history *h, struct txn_id id,
+                                    const struct member *m);
+/* Lets the next process of `m` use those ids for other transactions. */
+void serial_history_free_provisional_ids(struct serial_history *h, const struct member *m);
 /* Call it directly after the evaluation that evicted the key. */
 void serial_history_on_eviction(struct serial_history *h, const struct node_eviction *key);
 /* Call it when a replica applies a valid entry. */
