@@ -468,6 +468,40 @@ TEST(the_cluster_map_of_a_lost_history_does_not_hide_later_changes, CI)
     }
 }
 
+static void load_function(struct cluster *c, uint32_t node, int result)
+{
+    struct client *k = client_open(c, node);
+    client_sendf(k,
+                 "FUNCTION LOAD REPLACE \"#!lua name=l\\nredis.register_function('f',function() "
+                 "return %d end)\"",
+                 result);
+    client_expect(k, "$1\r\nl\r\n");
+}
+
+/* Both histories change the library once, so they have the same counts and versions. */
+TEST(a_paused_node_does_not_keep_the_functions_of_a_lost_history, CI)
+{
+    struct cluster c;
+    start(&c);
+    cluster_run(&c, 1000);
+    cluster_kill(&c, LAGS);
+    cluster_run(&c, 2000);
+    cluster_copy_disk(&c, FORGETS);
+    load_function(&c, HOLDS, 1);
+    client_check(client_open(&c, HOLDS), "FCALL f 0", ":1\r\n");
+    cluster_run(&c, 500);
+    world_pause(c.w, HOLDS, 10'000 * MS);
+    cluster_kill(&c, FORGETS);
+    cluster_restore_disk(&c, FORGETS);
+    cluster_start(&c, FORGETS), cluster_start(&c, LAGS);
+    cluster_run(&c, 4000);
+    load_function(&c, LAGS, 2);
+    cluster_run(&c, 12'000);
+    assert_true(group_is_forked(replica_on(&c, HOLDS)));
+    client_check(client_open(&c, HOLDS), "FCALL f 0", ":2\r\n");
+    cluster_deinit(&c);
+}
+
 /* The forked node has a group that exists nowhere else, and the others may have reused its id. */
 TEST(all_slots_are_served_although_a_split_was_lost, CI)
 {

@@ -255,7 +255,9 @@ static void fetch_functions(struct node *n)
     if (s->pending_since) return;
     s->pending_since = n->now;
     s->pending_changes = n->ring.library_changes;
-    buf_u64(&version, s->requested_at ? s->version : UINT64_MAX);
+    /* After a fork, the same version may stand for other libraries (cluster/map_renewal.h). */
+    bool may_be_current = s->requested_at && s->fetched_changes == s->pending_changes;
+    buf_u64(&version, may_be_current ? s->version : UINT64_MAX);
     send_to_meta_group(n, "synod|functions", buf_bytes(&version), on_functions_reply, n,
                        UINT64_MAX);
 }

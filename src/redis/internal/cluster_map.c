@@ -563,6 +563,10 @@ static void map_renew(struct view *v, const struct cmd_args *a, struct reply *ou
     }
     if (!map_visit(v, &(struct map_visitor){.node = collect_node, .ctx = &nodes})) return;
     c.settings.epoch = u64_max(c.settings.epoch, (uint64_t)epoch);
+    /* A node may have cached the lost history's code under any count that changes can reach. */
+    uint64_t unused = (uint64_t)v->now_ms << 16;
+    c.settings.library_changes = u64_max(c.settings.library_changes + 1, unused);
+    c.settings.script_flushes = u64_max(c.settings.script_flushes + 1, unused);
     for (uint32_t i = 4; i < a->count; i++) {
         (void)ring_row_decode(a->v[i], &row);
         uint32_t id = row.type == RING_ROW_GROUP ? row.group.id : 0;
