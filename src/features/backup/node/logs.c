@@ -40,6 +40,8 @@ static bool describe_replica(const struct group *g, struct log_offer *out)
 {
     const struct shard *s = g->shard;
     if (!g->px || !s || s->witness || !s->commit_ts || group_is_forked(g)) return false;
+    /* Until one of two histories has a majority, this one may still be given up. */
+    if (!g->leading && group_shunned_member(g)) return false;
     /* Entries below an installed snapshot may never have been chosen. */
     *out = (struct log_offer){.end = {s->slot_lo, s->slot_hi, g->id, s->last_valid, s->commit_ts},
                               .first = g->installed + 1,
