@@ -92,18 +92,32 @@ static int64_t rehearse(const struct catalog *c, uint64_t full, int64_t to_ms, b
     return restored ? DAMAGE_NONE : result.intact_ms;
 }
 
-/* Also runs after damage was found, to show which restore points are still usable. Each full backup
- * is then replayed to its end, because its successor may not provide the later points. Updates the
- * marks in s->damage, and sets *has_changed if they change. Returns the number of failures. */
+/* Replays a full backup to its end. A malformed value that is found there has no known age, so the
+ * rehearsal point is then tried too. */
+static int64_t rehearse_to_end(const struct catalog *c, const struct catalog_full *full,
+                               int64_t point_ms, bool shallow)
+{
+    int64_t intact_ms = rehearse(c, full->id, full->to_ms, shallow);
+    if (intact_ms || point_ms == full->to_ms) return intact_ms;
+    intact_ms = rehearse(c, full->id, point_ms, shallow);
+    return intact_ms == DAMAGE_NONE ? point_ms : intact_ms;
+}
+
+/* Also runs after damage was found, to show which restore points are still usable. After damage or
+ * a failure, each older full backup is replayed to its end, because its successor may not provide
+ * the later points. Updates the marks in s->damage, and sets *has_changed if they change. Returns
+ * the number of failures. */
 static uint32_t rehearse_restores(struct backup_source *s, bool shallow, bool is_damaged,
                                   bool *has_changed)
 {
     uint32_t count, failed = 0;
     const struct catalog_full *fulls = catalog_fulls(s->catalog, &count);
-    for (uint32_t i = 0; i < count; i++) {
+    for (uint32_t i = count; i-- > 0;) {
         if (!full_is_restorable(&fulls[i])) continue;
-        int64_t to_ms = is_damaged ? fulls[i].to_ms : rehearsal_point(fulls, count, i);
-        int64_t intact_ms = rehearse(s->catalog, fulls[i].id, to_ms, shallow);
+        int64_t point_ms = rehearsal_point(fulls, count, i);
+        int64_t intact_ms = is_damaged || failed
+                                ? rehearse_to_end(s->catalog, &fulls[i], point_ms, shallow)
+                                : rehearse(s->catalog, fulls[i].id, point_ms, shallow);
         /* A shallow rehearsal does not repeat every check that may have set a mark. */
         bool is_known =
             intact_ms >= 0 && (!shallow || intact_ms < damage_clip(&s->damage, fulls[i]).to_ms);
