@@ -170,6 +170,23 @@ static const char *open_backup(struct recover *r)
     return status == EXIT_DONE ? NULL : r->error;
 }
 
+/* Replicas with two histories count as a majority, but do not serve together. */
+static int fail_as_unneeded(const struct recover *r)
+{
+    const struct survivor_replica *other =
+        recovery_other_history(&(struct recovery_input){r->survey.survivors, r->survey.count});
+    if (other && !other->is_forked)
+        return cli_fail(
+            "'%s' and another directory have two histories of group %u; nothing was changed. If a "
+            "further replica of that group survives, start all nodes. Otherwise give this command "
+            "only the directory whose history shall continue, on its own host. `synod recover "
+            "--apart` then reads the other one",
+            other->survivor->name, other->record.group);
+    return cli_fail("no majority is lost, so nothing was changed: the intact directories and the "
+                    "running nodes suffice for every group; start the stopped nodes, and run "
+                    "`synod doctor`");
+}
+
 /* Fails unless a recovery is needed and no node runs. Opens the backup, and chooses its point. */
 static int check_need(struct recover *r)
 {
@@ -181,9 +198,7 @@ static int check_need(struct recover *r)
     compare_with_backup(r, majority);
     if (majority != MAJORITY_LOST && !r->is_set_back && !r->salvage) {
         if (problem) fprintf(stderr, "warning: the backup was not compared: %s\n", problem);
-        return cli_fail("no majority is lost, so nothing was changed: the intact directories and "
-                        "the running nodes suffice for every group; start the stopped nodes, and "
-                        "run `synod doctor`");
+        return fail_as_unneeded(r);
     }
     status = recover_survey_check_stopped(&r->survey);
     if (status != EXIT_DONE) return status;
@@ -229,6 +244,19 @@ static const char *limit_text(const struct recovery_plan *plan, char *out, size_
     return out;
 }
 
+static void print_rows_at_risk(const struct recovery_plan *plan)
+{
+    bool has_empty_part = false;
+    for (size_t i = 0; i < plan->part_count; i++)
+        has_empty_part |= recovery_part_is_empty(&plan->part[i]);
+    if (has_empty_part)
+        puts("Incomplete slots may lose idempotency tokens, so a resent write may be applied "
+             "twice.");
+    if (recovery_part_is_empty(plan->part))
+        puts("Slot 0 may lose function libraries, loaded scripts and the definitions of search "
+             "indexes.\nCheck FUNCTION LIST and FT._LIST afterwards.");
+}
+
 static void print_loss(const struct recover *r)
 {
     const struct recovery_plan *plan = &r->plan;
@@ -261,6 +289,7 @@ static void print_loss(const struct recover *r)
                     : "Every transaction is kept entirely or not at all.");
     if (r->mix_times)
         puts("Because of --mix-times, writes may be missing although later ones are kept.");
+    print_rows_at_risk(plan);
     puts("Feeds, jobs and snapshots are not recovered.");
 }
 
@@ -412,18 +441,41 @@ static bool show_replay(void *ctx, uint64_t done_bytes, uint64_t total_bytes)
     return true;
 }
 
-/* Every node has a copy of the users, the settings and the colocation rules. */
+/* Returns 0 if the engine has no cluster map. */
+static uint64_t stored_map_epoch(struct engine *engine)
+{
+    SCOPED_BUF suffix = {}, key = {}, value = {};
+    struct ring_row row;
+    ring_row_key(&suffix, RING_ROW_SETTINGS, 0);
+    keys_system(&key, buf_bytes(&suffix));
+    bool found = engine_get(engine, buf_bytes(&key), true, &value) == ENGINE_FOUND &&
+                 ring_row_decode(buf_bytes(&value), &row);
+    return found ? row.settings.epoch : 0;
+}
+
+/* Every node has a copy of the users, the settings and the colocation rules. It supplies the rows
+ * that slot 0 has lost, and replaces older ones. */
 static bool salvage_map(struct recover *r, struct engine *engine)
 {
+    uint64_t stored_epoch = stored_map_epoch(engine);
+    if (stored_epoch && !recovery_part_is_empty(r->plan.part)) return true;
+    if (!stored_epoch && !r->survey.map.size) {
+        snprintf(r->error, sizeof r->error,
+                 "no survivor has a readable cluster map; add the directory of any other node, or "
+                 "put the file `ring` back");
+        return false;
+    }
     struct replay_batch *batch = replay_batch_new(engine);
-    SCOPED_BUF suffix = {0}, key = {0};
+    SCOPED_BUF suffix = {0}, key = {0}, stored = {0};
     struct ring_row row;
     for (struct reader map = reader_of(buf_bytes(&r->survey.map)); reader_remaining(&map);) {
         struct bytes value = reader_blob(&map);
         if (!ring_row_decode(value, &row) || row.type == RING_ROW_NODE) continue;
         ring_row_key(&suffix, row.type, row.type == RING_ROW_GROUP ? row.group.id : 0);
         keys_system(&key, buf_bytes(&suffix));
-        replay_batch_put(batch, buf_bytes(&key), value);
+        if (stored_epoch <= r->survey.settings.epoch ||
+            engine_get(engine, buf_bytes(&key), true, &stored) != ENGINE_FOUND)
+            replay_batch_put(batch, buf_bytes(&key), value);
     }
     int failed = replay_batch_flush(batch);
     replay_batch_free(batch);
@@ -437,16 +489,18 @@ static bool write_rows(struct recover *r, struct engine *engine, struct restored
         .engine = engine, .checks_values = !r->salvage, .progress = show_replay, .ctx = r};
     struct replay_result result;
     progress_begin(&r->bar, stderr, "reading the backup");
-    bool good = remnant_replay(&r->plan, options, &result);
+    SCOPED_BUF losses = {};
+    bool good = remnant_replay(&r->plan, options, &result, &losses);
     progress_end(&r->bar, true);
     if (!good) return memcpy(r->error, result.error, sizeof r->error), false;
+    if (losses.size) fwrite(losses.data, 1, losses.size, stdout);
     backup_warn_of_damage(&result, r->backup_ms);
     uint64_t ts = r->plan.cut_ts == RECOVERY_NO_CUT ? r->plan.newest_ts : r->plan.cut_ts;
     struct restored_point point = {.cluster = r->survey.cluster,
                                    .time_ms = commit_ts_ms(ts),
                                    .now_ms = result.now_ms,
                                    .recovery = io_random(host_io(r->lock)) | 1};
-    if ((recovery_part_is_empty(r->plan.part) && !salvage_map(r, engine)) ||
+    if ((r->salvage && !salvage_map(r, engine)) ||
         !restored_prepare(engine, &point, summary, r->error, sizeof r->error))
         return false;
     snprintf(r->error, sizeof r->error, "the backup is of another cluster; check --backup-id");
@@ -502,7 +556,10 @@ static int note_loss(const struct recover *r)
     if (plan->cut_ts != RECOVERY_NO_CUT) first_ts = last_ts = plan->cut_ts;
     buf_printf(&line, "this node recovers itself from damaged files, and loses ");
     size_t start = line.size;
-    if (empty_slots) buf_printf(&line, "the unreadable keys of %u slots, and ", empty_slots);
+    if (recovery_part_is_empty(plan->part))
+        buf_printf(&line, "any unreadable functions and search indexes, ");
+    if (empty_slots)
+        buf_printf(&line, "the unreadable keys and tokens of %u slots, and ", empty_slots);
     buf_printf(&line, "all writes after %s", time_of(last_ts, time));
     if (first_ts < last_ts)
         buf_printf(&line, ", or in some slots after %s", time_of(first_ts, time));
@@ -571,9 +628,11 @@ static bool awaits_first_start(const char *dir)
 static int recover(struct recover *r, int dir_count, char **dirs)
 {
     const char *dir = r->node.data_dir;
-    if (recover_dir_is_unfinished(dir))
-        return r->dry_run ? cli_fail("an earlier run was interrupted; repeat it to finish it")
-                          : finish(r);
+    if (recover_dir_is_unfinished(dir)) {
+        if (r->dry_run) return cli_fail("an earlier run was interrupted; repeat it to finish it");
+        int status = finish(r);
+        if (status != EXIT_DONE || !r->set_aside) return status;
+    }
     if (r->set_aside) return replace_directory(r);
     if (awaits_first_start(dir)) {
         puts("The data directory is already recovered. To choose again, run `synod recover "

@@ -4,6 +4,9 @@
 #include "ext/recover/recovery_txns.h"
 #include "base/array.h"
 #include "base/map.h"
+#include "ring/ring.h"
+#include "shard/effects.h"
+#include "shard/key_layout.h"
 
 /* The log that a slot would use. */
 struct choice {
@@ -236,16 +239,37 @@ static bool divide(struct planner *p)
         struct recovery_part part = {.uses_backup = p->backup_ts, .to_ts = p->backup_ts};
         bool uses_log = c->log && plan->cut_ts > p->backup_ts;
         if (uses_log ? !find_base(p, c, slot, plan->cut_ts, &part)
-                     : !p->backup_ts && !p->in->salvages) {
-            plan->part_count = 0;
+                     : !p->backup_ts && !p->in->salvages)
             return false;
-        }
         part.slot_lo = slot;
         if (!slot || !have_same_sources(&part, &plan->part[plan->part_count - 1]))
             plan->part[plan->part_count++] = part;
         plan->part[plan->part_count - 1].slot_hi = slot + 1;
     }
     return true;
+}
+
+/* Returns false if the part with slot 0 ends before the first cluster map. A failed read is left to
+ * the replay. */
+static bool has_map(const struct recovery_part *p)
+{
+    SCOPED_BUF suffix = {}, key = {}, row = {};
+    struct entry_value entry;
+    struct bytes value;
+    struct effect e;
+    char ignored[1];
+    ring_row_key(&suffix, RING_ROW_SETTINGS, 0);
+    keys_system(&key, buf_bytes(&suffix));
+    if (!p->base ||
+        engine_get(p->base->survivor->engine, buf_bytes(&key), true, &row) != ENGINE_ABSENT)
+        return true;
+    for (size_t i = 0; i < p->log->count && p->log->log[i].ts <= p->to_ts; i++) {
+        if (!survivor_read(p->log, i, &value, ignored, sizeof ignored)) return true;
+        if (!entry_value_decode(value, &entry)) continue;
+        for (struct reader in = reader_of(entry.effects); effects_next(&in, &e) == 1;)
+            if (e.op == EFFECT_PUT && bytes_equal(e.key, buf_bytes(&key))) return true;
+    }
+    return false;
 }
 
 static void list_replicas(struct planner *p)
@@ -291,6 +315,27 @@ static const struct survivor_replica *find_other_history(const struct planner *p
     return NULL;
 }
 
+static void planner_free(struct planner *p)
+{
+    map_deinit(&p->newest);
+    map_deinit(&p->voters);
+    mem_free(p->replica);
+    mem_free(p->log);
+    mem_free(p);
+}
+
+const struct survivor_replica *recovery_other_history(const struct recovery_input *input)
+{
+    struct planner *p = mem_zalloc(sizeof *p);
+    struct recovery_plan unused = {};
+    p->in = input;
+    p->plan = &unused;
+    list_replicas(p);
+    const struct survivor_replica *other = find_other_history(p);
+    planner_free(p);
+    return other;
+}
+
 bool recovery_plan(const struct recovery_input *input, struct recovery_plan *plan, char *error,
                    size_t error_size)
 {
@@ -305,16 +350,14 @@ bool recovery_plan(const struct recovery_input *input, struct recovery_plan *pla
     plan->other_history = find_other_history(p);
     for (uint16_t slot = 0; slot < ARCHIVE_SLOTS; slot++) choose_log(p, slot);
     bool good = find_cut(p, error, error_size);
-    plan->is_possible = good && plan->cut_ts > p->backup_ts && divide(p);
+    plan->is_possible = good && plan->cut_ts > p->backup_ts && divide(p) &&
+                        (input->salvages || has_map(plan->part));
+    if (!plan->is_possible) plan->part_count = 0;
     if (good && !plan->is_possible && p->backup_ts) {
         plan->cut_ts = p->backup_ts;
         plan->is_possible = divide(p);
     }
-    map_deinit(&p->newest);
-    map_deinit(&p->voters);
-    mem_free(p->replica);
-    mem_free(p->log);
-    mem_free(p);
+    planner_free(p);
     return good;
 }
 

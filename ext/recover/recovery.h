@@ -54,8 +54,9 @@ static inline bool recovery_part_is_empty(const struct recovery_part *p)
 
 struct recovery_plan {
     struct recovery_input input;
-    bool is_possible; /* If it is false, some slot has no base for the cut, and there are no parts.
-                       */
+    /* If it is false, some slot has no base for the cut, or the cut precedes the first cluster map.
+     * There are then no parts. */
+    bool is_possible;
     uint64_t cut_ts;
     enum recovery_limit limit;
     uint16_t limit_slot;
@@ -70,6 +71,9 @@ struct recovery_plan {
 /* Returns true if the backup has an entry that none of the survivors with its slot has. If they are
  * a majority of every group, their disks were set back. */
 bool recovery_backup_is_ahead(const struct recovery_input *input);
+
+/* Returns what recovery_plan.other_history would be. */
+const struct survivor_replica *recovery_other_history(const struct recovery_input *input);
 
 /* Returns false with a message if a disk fails. Call recovery_plan_deinit in any case. */
 bool recovery_plan(const struct recovery_input *input, struct recovery_plan *plan, char *error,

@@ -1,216 +1,243 @@
 #include "ext/recover/remnant.h"
 
-#include "base/hash.h"
-#include "base/map.h"
-#include "base/mem.h"
+#include "base/array.h"
+#include "base/assert.h"
+#include "ext/recover/remnant_trim.h"
 #include "features/backup/archive/plan.h"
-#include "features/backup/archive/replay_batch.h"
-#include "features/backup/archive/value_check.h"
-#include "redis/encoding/string_value.h"
-#include "shard/key_layout.h"
+#include "store/engine_inspect.h"
 
-#include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 
-static constexpr size_t BATCH_BYTES_MAX = 8U << 20;
-
-struct remnants {
+/* The replicas whose rows and logs lead to the end of one log. */
+struct history {
     const struct recovery_plan *plan;
-    struct engine *engine;
-    struct replay_batch *batch;
-    struct map kept; /* The hashes of the expiry rows, and of the elements' prefixes, that stay. */
-    int failed;      /* 0 or a negative errno */
+    const struct survivor_replica *newest;
+    struct source {
+        const struct survivor_replica *replica;
+        uint64_t until_ts; /* Its log is a part of the history up to here. */
+    } * source;            /* by ascending time of their bases */
+    size_t count, capacity;
 };
 
-const struct survivor_replica *remnant_source(const struct recovery_plan *plan, uint16_t slot)
+/* ---- the sources ---- */
+
+static bool has_slot(const struct survivor_replica *r, uint16_t slot)
+{
+    return r->record.slot_lo <= slot && slot < r->record.slot_hi;
+}
+
+/* Returns the latest time, from the base of `r` on, from which the log of `newest` continues it.
+ * Returns 0 if there is none, because any row of `r` may then have been overwritten. */
+static uint64_t join_ts(const struct survivor_replica *r, const struct survivor_replica *newest)
+{
+    if (r->record.group != newest->record.group || r->is_forked != newest->is_forked) return 0;
+    for (size_t i = r->count;; i--) {
+        bool is_base = i == r->in_base;
+        struct paxos_id id = is_base ? r->record.last_valid : r->log[i - 1].id;
+        uint64_t ts = is_base ? r->record.commit_ts : r->log[i - 1].ts;
+        if (survivor_continues(newest, ts)) return ts;
+        if (id.position && id.position == newest->start.position &&
+            id.origin == newest->start.origin)
+            return u64_max(ts, newest->from_ts);
+        if (is_base) return 0;
+    }
+}
+
+static const struct survivor_replica *newest_of(const struct recovery_plan *plan, uint16_t slot,
+                                                bool is_witness)
 {
     const struct survivor_replica *best = nullptr;
+    struct survivor_span span;
+    uint64_t best_ts = 0;
     for (size_t i = 0; i < plan->input.survivor_count; i++) {
         const struct survivor *s = plan->input.survivors[i];
-        for (const struct survivor_replica *r = s->replica; r && r < s->replica + s->count; r++)
-            if (r->record.slot_lo <= slot && slot < r->record.slot_hi && !s->is_witness &&
-                (!best || r->end_ts > best->end_ts))
-                best = r;
+        for (const struct survivor_replica *r = s->replica; r && r < s->replica + s->count; r++) {
+            if (s->is_witness != is_witness || !has_slot(r, slot) ||
+                !survivor_span_of(r, slot, &span))
+                continue;
+            if (!best || (r->is_forked != best->is_forked ? best->is_forked : span.to_ts > best_ts))
+                best = r, best_ts = span.to_ts;
+        }
     }
     return best;
 }
 
-static void flush(struct remnants *m, size_t bytes_min)
+/* A witness's log is used only if that costs no rows. */
+const struct survivor_replica *remnant_source(const struct recovery_plan *plan, uint16_t slot)
 {
-    if (!m->failed && replay_batch_bytes(m->batch) >= bytes_min)
-        m->failed = replay_batch_flush(m->batch);
+    const struct survivor_replica *data = newest_of(plan, slot, false),
+                                  *witness = newest_of(plan, slot, true);
+    if (!data || !witness) return data ? data : witness;
+    return witness->end_ts > data->end_ts && join_ts(data, witness) ? witness : data;
+}
+
+static int compare_bases(const void *x, const void *y)
+{
+    uint64_t a = ((const struct source *)x)->replica->record.commit_ts,
+             b = ((const struct source *)y)->replica->record.commit_ts;
+    return (a > b) - (a < b);
+}
+
+static void history_select(struct history *h, const struct survivor_replica *newest)
+{
+    if (h->newest == newest) return;
+    h->newest = newest;
+    h->count = 0;
+    for (size_t i = 0; newest && i < h->plan->input.survivor_count; i++) {
+        const struct survivor *s = h->plan->input.survivors[i];
+        for (const struct survivor_replica *r = s->replica; r && r < s->replica + s->count; r++) {
+            uint64_t until_ts = r == newest ? r->end_ts : join_ts(r, newest);
+            if (!until_ts && r != newest) continue;
+            ARRAY_RESERVE(h->source, h->capacity, h->count + 1);
+            h->source[h->count++] = (struct source){r, until_ts};
+        }
+    }
+    if (h->count) qsort(h->source, h->count, sizeof *h->source, compare_bases);
+}
+
+/* Returns ENGINE_E_IO if the base of `r` does not show the state of the row. */
+static enum engine_result read_row(const struct survivor_replica *r, struct bytes key,
+                                   struct buf *value)
+{
+    if (r->survivor->is_witness || !has_slot(r, be16_get(key.data)) ||
+        range_set_covers(&r->holes, key))
+        return ENGINE_E_IO;
+    return engine_get(r->survivor->engine, key, true, value);
+}
+
+static bool is_row_known(void *ctx, struct bytes key)
+{
+    struct history *h = ctx;
+    SCOPED_BUF value = {};
+    history_select(h, remnant_source(h->plan, be16_get(key.data)));
+    for (size_t i = 0; i < h->count; i++)
+        if (read_row(h->source[i].replica, key, &value) != ENGINE_E_IO) return true;
+    return false;
 }
 
 /* ---- copying ---- */
 
-/* Returns the slot with which to continue, which is below `hi` after a failed read. */
-static uint16_t copy_rows_from(struct remnants *m, struct engine *from, uint16_t lo, uint16_t hi)
-{
-    SCOPED_BUF first = {}, end = {}, value = {};
-    struct bytes key, ignored;
-    enum engine_result result;
-    keys_slot(&first, lo);
-    keys_slot(&end, hi);
-    struct engine_iter *it = from->ops->salvaged_keys_new(
-        from, (struct engine_range){buf_bytes(&first), buf_bytes(&end)});
-    while ((result = engine_iter_next(from, it, &key, &ignored)) == ENGINE_FOUND && !m->failed) {
-        lo = be16_get(key.data);
-        if (engine_get(from, key, true, &value) == ENGINE_FOUND)
-            replay_batch_put(m->batch, key, buf_bytes(&value));
-        flush(m, BATCH_BYTES_MAX);
-    }
-    engine_iter_free(from, it);
-    return result == ENGINE_E_IO ? lo + 1 : hi;
-}
+struct copy {
+    struct history history;
+    struct replay *replay;
+    char *error;
+    bool has_failed;
+    bool takes[ARCHIVE_SLOTS];
+    struct plan_cut cut[ARCHIVE_SLOTS]; /* the same slots */
+    size_t cut_count;
+    uint64_t ts;                         /* The entries up to here have been applied. */
+    const struct survivor_replica *from; /* whose rows are being copied */
+    struct buf value;
+};
 
-/* The rows in a hole are out of date. */
-static void copy_rows(struct remnants *m, const struct survivor_replica *source,
-                      struct plan_cut slots)
+static void select_slots(struct copy *c, const struct survivor_replica *newest)
 {
-    for (uint16_t slot = slots.slot_lo; slot < slots.slot_hi && !source->has_holes;)
-        slot = copy_rows_from(m, source->survivor->engine, slot, slots.slot_hi);
-}
-
-/* Lists the empty slots that take their remnant from `source`. Returns the number of cuts. */
-static size_t find_cuts(const struct recovery_plan *plan, const struct survivor_replica *source,
-                        struct plan_cut cuts[static ARCHIVE_SLOTS])
-{
-    size_t count = 0;
+    const struct recovery_plan *plan = c->history.plan;
+    memset(c->takes, false, sizeof c->takes);
+    c->cut_count = 0;
     for (const struct recovery_part *p = plan->part; p < plan->part + plan->part_count; p++)
         for (uint16_t slot = p->slot_lo; recovery_part_is_empty(p) && slot < p->slot_hi; slot++) {
-            struct survivor_span span;
-            if (!survivor_span_of(source, slot, &span) || remnant_source(plan, slot) != source)
-                continue;
-            if (!count || cuts[count - 1].slot_hi != slot || cuts[count - 1].to_ts != span.to_ts)
-                cuts[count++] = (struct plan_cut){0, slot, 0, source->record.commit_ts, span.to_ts};
-            cuts[count - 1].slot_hi = slot + 1;
+            if (!has_slot(newest, slot) || remnant_source(plan, slot) != newest) continue;
+            if (!slot || !c->takes[slot - 1])
+                c->cut[c->cut_count++] = (struct plan_cut){0, slot, 0, 0, UINT64_MAX};
+            c->cut[c->cut_count - 1].slot_hi = slot + 1;
+            c->takes[slot] = true;
         }
-    return count;
 }
 
-static bool add_remnant(struct remnants *m, const struct survivor_replica *source, struct replay *r,
-                        char *error)
+/* The point read keeps a deleted or overwritten row from returning. */
+static void copy_row(void *ctx, struct bytes key)
 {
+    struct copy *c = ctx;
+    if (!c->has_failed && c->takes[be16_get(key.data)] &&
+        read_row(c->from, key, &c->value) == ENGINE_FOUND)
+        c->has_failed = !replay_add_row(c->replay, c->from->survivor->name, key,
+                                        buf_bytes(&c->value), c->from->record.now_ms);
+}
+
+static void copy_rows(struct copy *c, const struct survivor_replica *from)
+{
+    uint8_t lo[2], hi[2];
+    if (from->survivor->is_witness || c->has_failed) return;
+    be16_put(lo, c->cut[0].slot_lo);
+    be16_put(hi, c->cut[c->cut_count - 1].slot_hi);
+    c->from = from;
+    engine_rocks_each_key(from->survivor->engine,
+                          (struct engine_range){bytes_of(lo, 2), bytes_of(hi, 2)}, copy_row, c);
+}
+
+/* The logs leave no gap, because each one reaches the newest. */
+static void apply_logs(struct copy *c, uint64_t to_ts)
+{
+    const struct history *h = &c->history;
     struct bytes value;
-    struct plan_cut *cuts = mem_alloc(ARCHIVE_SLOTS * sizeof *cuts);
-    size_t count = find_cuts(m->plan, source, cuts);
-    for (size_t i = 0; i < count; i++) copy_rows(m, source, cuts[i]);
-    flush(m, 0);
-    bool good = !m->failed;
-    for (size_t i = source->in_base; good && count && i < source->count; i++)
-        good = survivor_read(source, i, &value, error, REPLAY_ERROR_MAX) &&
-               replay_add_entry(r, source->survivor->name, cuts, count, source->log[i].ts, value);
-    mem_free(cuts);
-    return good;
+    while (c->ts < to_ts && !c->has_failed) {
+        const struct source *s = h->source;
+        while (s < h->source + h->count && (s->replica->from_ts > c->ts || s->until_ts <= c->ts))
+            s++;
+        ASSERT(s < h->source + h->count);
+        const struct survivor_replica *r = s->replica;
+        uint64_t end_ts = u64_min(s->until_ts, to_ts);
+        for (size_t i = 0; !c->has_failed && i < r->count && r->log[i].ts <= end_ts; i++)
+            c->has_failed =
+                r->log[i].ts > c->ts && !(survivor_read(r, i, &value, c->error, REPLAY_ERROR_MAX) &&
+                                          replay_add_entry(c->replay, r->survivor->name, c->cut,
+                                                           c->cut_count, r->log[i].ts, value));
+        c->ts = end_ts;
+    }
+}
+
+/* Each base is added at its own time in the log. The entries before a base restore rows that it has
+ * lost, and a CLEAR among them must not meet its later rows. */
+static void add_remnant(struct copy *c, const struct survivor_replica *newest)
+{
+    struct history *h = &c->history;
+    select_slots(c, newest);
+    if (!c->cut_count) return;
+    history_select(h, newest);
+    c->ts = newest->from_ts;
+    for (size_t i = 0; i < h->count; i++) c->ts = u64_min(c->ts, h->source[i].replica->from_ts);
+    for (size_t i = 0; i < h->count; i++) {
+        apply_logs(c, u64_min(h->source[i].replica->record.commit_ts, newest->end_ts));
+        copy_rows(c, h->source[i].replica);
+    }
+    apply_logs(c, newest->end_ts);
 }
 
 static bool add_remnants(const void *ctx, struct replay *r, char *error)
 {
-    struct remnants *m = *(struct remnants *const *)ctx;
-    for (size_t i = 0; i < m->plan->input.survivor_count; i++) {
-        const struct survivor *s = m->plan->input.survivors[i];
-        for (uint32_t k = 0; k < s->count; k++)
-            if (!add_remnant(m, &s->replica[k], r, error)) return false;
-    }
-    return true;
-}
-
-/* ---- removing what is incomplete ---- */
-
-/* A string with a missing chunk would read as zeros there. */
-static bool has_all_chunks(struct remnants *m, const struct object *o)
-{
-    SCOPED_BUF row = {}, value = {};
-    for (uint64_t number = 0; number * string_value_chunk_bytes(o) < o->count; number++) {
-        uint8_t name[8];
-        be64_put(name, number);
-        keys_sub(&row, o->slot, o->objid, bytes_of(name + 4, 4));
-        enum engine_result result = engine_get(m->engine, buf_bytes(&row), true, &value);
-        if (result == ENGINE_E_IO) m->failed = -EIO;
-        if (result != ENGINE_FOUND) return false;
-    }
-    return true;
-}
-
-/* The rows of an extension's type do not show whether one is missing. */
-static bool is_whole(struct remnants *m, struct bytes key, struct bytes value, struct object *o)
-{
-    enum value_verdict verdict = value_check(m->engine, key, value);
-    if (verdict == VALUE_UNREADABLE) m->failed = -EIO;
-    if (verdict != VALUE_VALID || keys_is_hidden_meta(key) || !object_decode(key, value, o))
-        return false;
-    return !o->objid || (!object_type_is_extension(o->type) && (o->maps || has_all_chunks(m, o)));
-}
-
-static void keep(struct remnants *m, const struct buf *row)
-{
-    map_put(&m->kept, hash64(buf_bytes(row), 0), m);
-}
-
-static void judge_key(struct remnants *m, struct bytes key, struct bytes value)
-{
-    SCOPED_BUF row = {};
-    struct object o;
-    if (!keys_is_meta(key)) return;
-    if (!is_whole(m, key, value, &o)) return replay_batch_del(m->batch, key);
-    keys_sub(&row, o.slot, o.objid, (struct bytes){});
-    if (o.objid) keep(m, &row);
-    if (o.expire_ms < 0) return;
-    keys_expiry(&row, o.slot, keys_meta_db(key), (uint64_t)o.expire_ms, o.key);
-    replay_batch_put(m->batch, buf_bytes(&row), (struct bytes){});
-    keep(m, &row);
-}
-
-/* A row for the expiry of fields may outlive its hash. */
-static void judge_other_row(struct remnants *m, struct bytes key, struct bytes)
-{
-    uint8_t kind = key.data[2];
-    bool expires_fields =
-        kind == KEYS_FIELD_EXPIRY ||
-        (kind == KEYS_DB_EXPIRY && keys_expiry_parse(key).kind == KEYS_FIELD_EXPIRY);
-    struct bytes name = kind == KEYS_SUB ? bytes_of(key.data, KEYS_SUB_HEAD) : key;
-    if (!keys_is_meta(key) && !expires_fields && !map_get(&m->kept, hash64(name, 0)))
-        replay_batch_del(m->batch, key);
-}
-
-static void visit_rows(struct remnants *m, const struct recovery_part *p,
-                       void (*visit)(struct remnants *m, struct bytes key, struct bytes value))
-{
-    SCOPED_BUF lo = {}, hi = {};
-    struct engine_iter *it = nullptr;
-    struct bytes key, value;
-    keys_slot(&lo, p->slot_lo);
-    keys_slot(&hi, p->slot_hi);
-    enum engine_result result =
-        engine_scan_new(m->engine, nullptr, buf_bytes(&lo), buf_bytes(&hi), &it);
-    while (result == ENGINE_FOUND && !m->failed &&
-           (result = engine_iter_next(m->engine, it, &key, &value)) == ENGINE_FOUND) {
-        visit(m, key, value);
-        flush(m, BATCH_BYTES_MAX);
-    }
-    if (it) engine_iter_free(m->engine, it);
-    if (result == ENGINE_E_IO) m->failed = -EIO;
-    flush(m, 0);
+    const struct recovery_plan *plan = ctx;
+    struct copy *c = mem_zalloc(sizeof *c);
+    c->history.plan = plan;
+    c->replay = r;
+    c->error = error;
+    for (size_t i = 0; i < plan->input.survivor_count; i++)
+        for (uint32_t k = 0; k < plan->input.survivors[i]->count; k++)
+            add_remnant(c, &plan->input.survivors[i]->replica[k]);
+    bool good = !c->has_failed;
+    buf_deinit(&c->value);
+    mem_free(c->history.source);
+    mem_free(c);
+    return good;
 }
 
 bool remnant_replay(const struct recovery_plan *plan, struct replay_options options,
-                    struct replay_result *result)
+                    struct replay_result *result, struct buf *losses)
 {
-    struct remnants m = {plan, options.engine, replay_batch_new(options.engine)}, *ctx = &m;
-    options.supplement = &(struct replay_supplement){.run = add_remnants, .ctx = (void *)&ctx};
-    bool good = recovery_replay(plan, options, result);
-    for (const struct recovery_part *p = plan->part; good && p < plan->part + plan->part_count;
-         p++) {
-        if (!recovery_part_is_empty(p)) continue;
-        visit_rows(&m, p, judge_key);
-        visit_rows(&m, p, judge_other_row);
-        map_deinit(&m.kept);
-        m.kept = (struct map){};
-    }
-    replay_batch_free(m.batch);
-    if (m.failed)
+    options.supplement = &(struct replay_supplement){.run = add_remnants, .ctx = plan};
+    if (!recovery_replay(plan, options, result)) return false;
+    struct history history = {plan};
+    struct remnant_trim trim = {options.engine, is_row_known,      &history,
+                                result->now_ms, result->objid_max, losses};
+    int failed = 0;
+    for (const struct recovery_part *p = plan->part; p < plan->part + plan->part_count; p++)
+        if (!failed && recovery_part_is_empty(p))
+            failed = remnant_trim(&trim, p->slot_lo, p->slot_hi);
+    mem_free(history.source);
+    if (failed)
         (void)snprintf(result->error, sizeof result->error,
                        "cannot store the keys of the damaged slots: %s; check the disk",
-                       strerror(-m.failed));
-    return good && !m.failed;
+                       strerror(-failed));
+    return !failed;
 }

@@ -1,10 +1,11 @@
-/* Saves the keys that are still whole in the slots for which a salvage has no complete source.
+/* Saves what is still readable in the slots for which a salvage has no complete source.
  *
- * One unreadable file can span thousands of slots, although the log and the newer files still have
- * many of their keys. A *remnant* is what one replica can read of such a slot: the rows that a
- * point read returns, with its log applied. Those rows are current, but others are missing. The
- * values that lack a row are therefore deleted afterwards, together with all that belongs to no
- * key.
+ * One bad block makes a slot incomplete, and one unreadable file can span thousands of slots. A
+ * *remnant* is what the replicas of one history can read of such a slot: the rows that a point read
+ * returns, and those that their logs write. A witness has only the latter.
+ *
+ * INV-REMNANT-1: each row of a remnant is current as of the newest of those logs.
+ * INV-REMNANT-2: a row is then deleted only if it depends on a lost one (remnant_trim.h).
  *
  * Threading: the functions block on the survivors and the engine. */
 #ifndef SYNOD_EXT_RECOVER_REMNANT_H
@@ -12,12 +13,13 @@
 
 #include "ext/recover/recovery.h"
 
-/* Returns the replica whose remnant the slot gets if the plan leaves it empty, or nullptr. */
+/* Returns the replica whose history the slot gets if the plan leaves it empty, or nullptr. */
 [[nodiscard]] const struct survivor_replica *remnant_source(const struct recovery_plan *plan,
                                                             uint16_t slot);
 
-/* Like recovery_replay, but also fills the empty parts of the plan with their remnants. */
+/* Like recovery_replay, but also fills the empty parts of the plan with their remnants. The
+ * survivors' engines must be on RocksDB. Appends lines about the incomplete values to `losses`. */
 [[nodiscard]] bool remnant_replay(const struct recovery_plan *plan, struct replay_options options,
-                                  struct replay_result *result);
+                                  struct replay_result *result, struct buf *losses);
 
 #endif

@@ -48,9 +48,8 @@ static void add_replica(void *ctx, const struct shard_record *record)
     note_config(&s->replica[s->count], record->config);
     s->replica[s->count].record.holes = (struct bytes){0};
     s->replica[s->count++].record.config = (struct bytes){0};
-    uint32_t known = s->unreadable_count;
+    (void)range_set_decode(&s->replica[s->count - 1].holes, record->holes);
     note_holes(s, record);
-    s->replica[s->count - 1].has_holes = s->unreadable_count > known;
 }
 
 static int compare_group(const void *group, const void *replica)
@@ -65,11 +64,18 @@ static int compare_replicas(const void *a, const void *b)
     return compare_group(&((const struct survivor_replica *)a)->record.group, b);
 }
 
+static void replica_deinit(struct survivor_replica *r)
+{
+    mem_free(r->log);
+    buf_deinit(&r->configs);
+    range_set_deinit(&r->holes);
+}
+
 /* A learner may lack a part of its rows. */
 static bool list_from_map(struct survivor *s)
 {
     struct ring_row row;
-    while (s->count) buf_deinit(&s->replica[--s->count].configs);
+    while (s->count) replica_deinit(&s->replica[--s->count]);
     for (struct reader map = reader_of(s->map);
          reader_remaining(&map) && ring_row_decode(reader_blob(&map), &row);) {
         if (row.type != RING_ROW_GROUP || row.group.state != RING_GROUP_SERVING) continue;
@@ -354,10 +360,7 @@ bool survivor_open(struct survivor *s, char *error, size_t error_size)
 
 void survivor_close(struct survivor *s)
 {
-    for (uint32_t i = 0; i < s->count; i++) {
-        mem_free(s->replica[i].log);
-        buf_deinit(&s->replica[i].configs);
-    }
+    for (uint32_t i = 0; i < s->count; i++) replica_deinit(&s->replica[i]);
     mem_free(s->replica);
     scan_deinit(&s->scan);
     buf_deinit(&s->record);

@@ -13,6 +13,7 @@
 #include "features/backup/archive/archive.h"
 #include "shard/entry.h"
 #include "shard/metadata.h"
+#include "store/range_set.h"
 #include "store/wal_scan.h"
 
 struct survivor_entry {
@@ -43,12 +44,12 @@ struct survivor_replica {
     struct paxos_id proposed;   /* its last own proposal in the WAL */
     /* struct paxos_config: the members of the base, and all later ones that the WAL has. */
     struct buf configs;
-    bool is_whole;    /* the log begins with the group */
-    bool has_holes;   /* some rows of the base are out of date (store/layers.h) */
-    bool has_changes; /* a split or merge follows the base */
-    bool is_behind;   /* the directory shows that the group had entries after end_ts */
-    bool is_sole;     /* the group has had no other member since the base */
-    bool is_forked;   /* the group has gone on with another history (node/replica/fork.h) */
+    struct range_set holes; /* the rows of the base that are out of date (store/layers.h) */
+    bool is_whole;          /* the log begins with the group */
+    bool has_changes;       /* a split or merge follows the base */
+    bool is_behind;         /* the directory shows that the group had entries after end_ts */
+    bool is_sole;           /* the group has had no other member since the base */
+    bool is_forked;         /* the group has gone on with another history (node/replica/fork.h) */
 };
 
 struct survivor {

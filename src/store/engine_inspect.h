@@ -44,6 +44,12 @@ engine_rocks_inspect_copy(const struct engine_rocks_options *options, char *erro
  * fail a read of the rows. Reads of the records then fail. */
 void engine_rocks_skip_records(struct engine *e);
 
+/* Visits every row of the range that a point read finds, whatever the damage around it. It also
+ * visits the keys of deleted and unreadable rows. The keys come in no order, may repeat, and are
+ * borrowed. */
+void engine_rocks_each_key(struct engine *e, struct engine_range range,
+                           void (*each)(void *ctx, struct bytes key), void *ctx);
+
 /* Appends the name of each SST that the manifest does not list to `names`, with its NUL. */
 void engine_rocks_list_strays(struct engine *e, struct buf *names);
 

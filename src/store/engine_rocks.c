@@ -776,6 +776,26 @@ void engine_rocks_skip_records(struct engine *e)
                   (struct engine_range){BYTES(PLANES_KEY), BYTES("\xff\xff\xff\xff")});
 }
 
+struct key_visitor {
+    void (*each)(void *ctx, struct bytes key);
+    void *ctx;
+};
+
+static void visit_stored_key(void *ctx, struct rocks_slice stored)
+{
+    const struct key_visitor *v = ctx;
+    v->each(v->ctx, planes_strip(bytes_of(stored.data, stored.size)));
+}
+
+void engine_rocks_each_key(struct engine *e, struct engine_range range,
+                           void (*each)(void *ctx, struct bytes key), void *ctx)
+{
+    struct rocks_slice lo = {(const char *)range.lo.data, range.lo.size};
+    struct rocks_slice hi = {(const char *)range.hi.data, range.hi.size};
+    rocks_salvage_each_key(rocks_of(e)->db, lo, hi, visit_stored_key,
+                           &(struct key_visitor){each, ctx});
+}
+
 void engine_rocks_list_strays(struct engine *e, struct buf *names)
 {
     struct engine_rocks *r = rocks_of(e);

@@ -4,9 +4,11 @@
 #include <rocksdb/listener.h>
 #include <rocksdb/metadata.h>
 #include <rocksdb/snapshot.h>
+#include <rocksdb/sst_file_reader.h>
 
 #include <algorithm>
 #include <array>
+#include <functional>
 #include <list>
 #include <set>
 
@@ -58,15 +60,14 @@ string next_prefix(string key)
 class FileKeys
 {
   public:
-    FileKeys(rocksdb::DB *db, const Identity &file, const string &from, const string &end)
-        : store(db), hi(end), after_hi(end + '\0'), bound(after_hi)
+    using Open = std::function<rocksdb::Iterator *(rocksdb::ReadOptions)>;
+
+    FileKeys(Open open_file, const string &from, const string &end)
+        : open(std::move(open_file)), hi(end), after_hi(end + '\0'), bound(after_hi)
     {
         read.ignore_range_deletions = true; /* INV-ROCKS-1 */
         read.fill_cache = false;
         read.iterate_upper_bound = &bound;
-        read.table_filter = [file](const rocksdb::TableProperties &other) {
-            return identity_of(other) == file;
-        };
         resume(from);
     }
     /* Returns the current key, or `hi` at the end. */
@@ -82,7 +83,7 @@ class FileKeys
     }
 
   private:
-    rocksdb::DB *store;
+    const Open open;
     const string hi, after_hi;
     const Slice bound;
     rocksdb::ReadOptions read;
@@ -92,7 +93,7 @@ class FileKeys
      * RocksDB and rocks_crypt.cc report its position only in the text of the error. */
     string seek(const string &key)
     {
-        it.reset(store->NewIterator(read));
+        it.reset(open(read));
         it->Seek(key);
         if (it->status().ok()) return "";
         string error = it->status().ToString();
@@ -125,6 +126,16 @@ class FileKeys
         if (from >= hi) it.reset();
     }
 };
+
+FileKeys::Open through_store(rocksdb::DB *db, const Identity &file)
+{
+    return [db, file](rocksdb::ReadOptions read) {
+        read.table_filter = [file](const rocksdb::TableProperties &other) {
+            return identity_of(other) == file;
+        };
+        return db->NewIterator(read);
+    };
+}
 
 /* Reads one state of the store up to `hi`, with and without some files. */
 class Readers
@@ -336,7 +347,8 @@ struct rocks_salvage {
         Readers r(db, files, unreadable_end);
         rocksdb::Iterator &intact = *r.without;
         std::list<FileKeys> damaged;
-        for (const Identity &file : files) damaged.emplace_back(db, file, from, unreadable_end);
+        for (const Identity &file : files)
+            damaged.emplace_back(through_store(db, file), from, unreadable_end);
         intact.Seek(from);
         for (uint64_t read = 0; intact.status().ok();) {
             string key = intact.Valid() ? intact.key().ToString() : unreadable_end, value;
@@ -394,6 +406,28 @@ bool rocks_salvage_step(struct rocks_salvage *s, uint64_t bytes,
         s->compare(range.hi, bytes, sink);
     if (range.is_lost || s->from >= range.hi) s->ranges.pop_back();
     return !s->ranges.empty();
+}
+
+/* Each file has its own reader, because one that does not open fails any iterator of the store. */
+void rocks_salvage_each_key(rocksdb_t *db, struct rocks_slice lo, struct rocks_slice hi,
+                            void (*each)(void *ctx, struct rocks_slice key), void *ctx)
+{
+    std::vector<rocksdb::LiveFileMetaData> live;
+    db->rep->GetLiveFilesMetaData(&live);
+    for (const rocksdb::LiveFileMetaData &f : live) {
+        for (unsigned plane = static_cast<uint8_t>(f.smallestkey[0]);
+             plane <= static_cast<uint8_t>(f.largestkey[0]); plane++) {
+            const string head(1, static_cast<char>(plane));
+            const string from = std::max(f.smallestkey, head + string(lo.data, lo.size));
+            const string end = std::min(f.largestkey + '\0', head + string(hi.data, hi.size));
+            if (from >= end) continue;
+            rocksdb::SstFileReader file(db->rep->GetOptions());
+            if (!file.Open(f.db_path + f.name).ok()) break;
+            FileKeys keys([&](const rocksdb::ReadOptions &read) { return file.NewIterator(read); },
+                          from, end);
+            for (string key; (key = keys.key()) != end; keys.next()) each(ctx, slice_of(key));
+        }
+    }
 }
 
 struct rocks_files {

@@ -45,6 +45,11 @@ bool rocks_salvage_can_open(const struct rocks_salvage *s, uint64_t file);
 bool rocks_salvage_step(struct rocks_salvage *s, uint64_t bytes,
                         const struct rocks_salvage_sink *sink);
 
+/* Visits the keys in the intact blocks of every file, one file after the other. The bounds [lo, hi)
+ * have no plane, and apply in each one. */
+void rocks_salvage_each_key(rocksdb_t *db, struct rocks_slice lo, struct rocks_slice hi,
+                            void (*each)(void *ctx, struct rocks_slice key), void *ctx);
+
 /* The files of a salvage, which iterators can leave out. The set outlives the salvage. */
 struct rocks_files;
 struct rocks_files *rocks_salvage_files(const struct rocks_salvage *s);

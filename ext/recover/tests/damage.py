@@ -3,7 +3,8 @@
 
 For each pair, the node is started three times, and every tool is run. Neither a refused start nor a
 tool that inspects may change a file. Each refusal must name a remedy, which the test follows, and
-every key that is still readable must then have its value.
+every key that is still readable must then have its value. The same holds for collections,
+functions, indexes, tokens and users, and no remedy may lose what a command returned before it.
 
 The kinds come from the files that a node has written, so a new one is covered at once.
 
@@ -24,6 +25,11 @@ EPOLL = ("epoll",)
 BLOCK = 4096
 HARMS = ("missing", "empty", "cut short", "zeroed at its end", "flipped", "older")
 ENCRYPTED_KINDS = ("keys", "ring", "log", "engine/CURRENT", "engine/MANIFEST-N", "engine/ingest/MANIFEST-N", "rows", "records")
+
+LIBRARY = "#!lua name=l\nredis.register_function{function_name='f',callback=function() return 1 end,flags={'no-writes'}}"
+STREAM = """redis.call('xadd', KEYS[1], '1-1', 'f', 'v') redis.call('xgroup', 'create', KEYS[1], 'g', 0)
+for _, name in ipairs(ARGV) do redis.call('xgroup', 'createconsumer', KEYS[1], 'g', name) end return 1"""
+GONE = "IOERR|ERR Function not found|NOSCRIPT|.*(no such index|not found)"
 
 
 def value(key):
@@ -56,7 +62,7 @@ class Subject:
 
     def __init__(self, env, encrypted=False, nodes=1, groups=1):
         self.env, self.encrypted, self.cluster = env, encrypted, env.cluster(nodes=nodes, groups=groups, log_mib=8)
-        self.node, self.keys, self.log_end = self.cluster.nodes[-1], [], {}
+        self.node, self.keys, self.log_end, self.reads = self.cluster.nodes[-1], [], {}, {}
         self.dir = pathlib.Path(self.node.dir)
         self.older, self.intact = (self.dir.with_name(name) for name in ("older", "intact"))
         key_file = self.dir.with_name("master.key")
@@ -69,7 +75,7 @@ class Subject:
         self.write("old", 20), self.erase(), self.node.kill()
         shutil.copytree(self.dir, self.older)
         self.serve("--store-scale", "1024")
-        self.write("stored", 60), self.erase()
+        self.write("stored", 60), self.write_other_kinds(), self.erase()
         self.erased_files = {p.name for p in self.dir.glob("engine/*.sst")}
         self.write("flushed", 30), self.flush("large")
         self.flushed_end = self.log_bytes()
@@ -90,6 +96,31 @@ class Subject:
         for key in (f"{name}:{i}" for i in range(count)):
             expect(self.cluster.execute("SET", key, value(key)) == b"OK")
             self.keys.append(key)
+
+    def write_other_kinds(self):
+        """Slot 0, which has the tag 06S, and the slot of the tag app each fill many blocks."""
+        members = [value(f"member{i}")[:200] for i in range(100)]
+        scored = [word for i in range(100) for word in (i, value(f"scored{i}")[:200])]
+        consumers = [value(f"consumer{i}")[:200] for i in range(100)]
+        token = ("IDEMPOTENT", "token", "SET", "{app}once", 1, "NX")
+        self.write("stored{06S}", 40), self.write("stored{app}", 60)
+        sha = self.cluster.execute("SCRIPT", "LOAD", "return 2")
+        self.cluster.execute("HSET", "{app}document", "t", "x")
+        for name, write, read in (
+                ("set", ("SADD", "{app}set", *members), ("SORT_RO", "{app}set", "ALPHA")),
+                ("sorted set", ("ZADD", "{app}zset", *scored), ("ZRANGE", "{app}zset", 0, -1)),
+                ("stream", ("EVAL", STREAM, 1, "{app}stream", *consumers), ("XRANGE", "{app}stream", "-", "+")),
+                ("sparse string", ("SETRANGE", "{app}sparse", 900000, "x"), ("BITCOUNT", "{app}sparse")),
+                ("filter", ("BF.INSERT", "{app}filter", "CAPACITY", 100000, "ITEMS", "a"), ("BF.EXISTS", "{app}filter", "a")),
+                ("function", ("FUNCTION", "LOAD", LIBRARY), ("FCALL_RO", "f", 0)),
+                ("script", ("PING",), ("EVALSHA", sha, 0)),
+                ("user", ("ACL", "SETUSER", "u", "on"), ("ACL", "USERS")),
+                ("index", ("FT.CREATE", "i", "PREFIX", 1, "{app}doc", "SCHEMA", "t", "TAG"), ("FT.SEARCH", "i", "@t:{x}", "NOCONTENT")),
+                ("token", token, token)):
+            replies = self.cluster.execute(*write), self.cluster.execute(*read)
+            expect(all(r and not isinstance(r, Err) for r in replies), name, replies)
+            self.reads[f"stored {name}"] = read, replies[1]
+            self.keys.append(f"stored {name}")
 
     def flush(self, name):
         """With --store-scale 1024, one large value fills the memtable."""
@@ -134,9 +165,22 @@ class Subject:
 
     def served(self):
         """Returns {key: reply} for the keys that lack their value. No key may have another one."""
-        wrong = {key: reply for key in self.keys if (reply := self.cluster.execute("GET", key, node=self.node)) != value(key)}
-        expect(all(r is None or isinstance(r, Err) and r.startswith("IOERR") for r in wrong.values()), wrong)
+        wrong = {}
+        with self.node.conn() as k:
+            doubtful = [key for key in self.keys if key in self.reads or k.do("GET", key) != value(key)]
+        for key in doubtful:
+            read, right = self.reads.get(key) or (("GET", key), value(key))
+            if (reply := self.cluster.execute(*read, node=self.node)) != right:
+                expect(re.match(GONE, reply) if isinstance(reply, Err) else reply in (None, 0, [], [0], [b"default"]), key, reply)
+                wrong[key] = reply if isinstance(reply, Err) and reply.startswith("IOERR") else None
         return wrong
+
+    def flip(self, needle, folder=None):
+        """Spoils the block that has these bytes."""
+        (path,) = [p for p in (folder or self.dir).glob("engine/*.sst") if needle in p.read_bytes()]
+        data = bytearray(path.read_bytes())
+        data[data.index(needle)] ^= 1
+        path.write_bytes(data)
 
     def cells(self):
         """An SST is never rewritten, and the only harm to an empty file is to remove it."""
@@ -150,12 +194,15 @@ class Subject:
         names = [name for name in files_of(self.older) if kind_of(self.older, name) == kind and kind not in ("rows", "records")]
         return names and self.older / max(names)
 
-    def harm(self, kind, harm):
-        """Sets up the directory. Returns the harmed file, and the range of its bytes that are lost."""
-        rng = random.Random(f"{self.env.options.seed} {kind} {harm}")
+    def reset(self):
         self.node.kill()
         shutil.rmtree(self.dir)
         shutil.copytree(self.intact, self.dir)
+
+    def harm(self, kind, harm):
+        """Sets up the directory. Returns the harmed file, and the range of its bytes that are lost."""
+        rng = random.Random(f"{self.env.options.seed} {kind} {harm}")
+        self.reset()
         path = self.dir / rng.choice(self.kinds[kind])
         if kind == "engine":
             shutil.rmtree(path)
@@ -226,6 +273,21 @@ def follow(s, refusal, path):
     return True
 
 
+def check_salvage(s, absent):
+    """Salvages the running node, which lacks the keys `absent`, and then returns to its old files."""
+    s.node.kill()
+    shutil.copytree(s.dir, saved := s.dir.with_name("saved"), dirs_exist_ok=True)
+    (s.dir / "engine/CURRENT").unlink()
+    expect((done := s.recover("--yes", "--salvage")).returncode == 0, done)
+    s.serve()
+    lost = s.served()
+    s.node.kill()
+    shutil.rmtree(s.dir)
+    saved.rename(s.dir)
+    expect(set(lost) <= set(absent), "the salvage has lost what was readable:", sorted(set(lost) - set(absent)))
+    return done.stdout
+
+
 def check_cell(s, kind, harm):
     path, lost = s.harm(kind, harm)
     harmed, refusals = files_of(s.dir), []
@@ -250,6 +312,8 @@ def check_cell(s, kind, harm):
     expect(set(absent) <= s.may_lose(kind, path, lost), len(absent), "keys are lost, such as", next(iter(absent), None))
     expect(recovered or all(absent.values()), "keys have disappeared without a refusal:", list(absent))
     expect(not recovered or "aside-recovery-1" in s.admin("status").stdout, "status does not name the old files")
+    if absent and not recovered:
+        check_salvage(s, absent), s.serve()
     repair = s.admin("repair", "--accept-loss", "--yes")
     expect(set(s.served()) <= set(absent), "the repair has lost readable keys:", repair)
 
@@ -269,7 +333,11 @@ def a_sample_of_harmed_files_costs_no_readable_key(env):
     """The repair of a whole file of rows takes an election for each 256 slots, so that is left out."""
     s = Subject(env)
     cells = [(kind, harm) for kind, harm in s.cells() if kind in (*ENCRYPTED_KINDS, "identity") and (kind != "rows" or harm == "flipped")]
-    check_cells(s, env.rng.sample(cells, 5))
+    s.flip(value("stored{app}:7")[200:232]), s.flip(value("stored{06S}:7")[200:232])
+    s.serve()
+    expect(0 < len(absent := s.served()) < 40, list(absent))
+    expect("function libraries" in check_salvage(s, absent))
+    check_cells(s, env.rng.sample(cells, 4))
 
 
 @scenario(limit=900, backends=EPOLL, tag="slow", real_timers=True)
@@ -317,6 +385,31 @@ def a_salvage_keeps_the_whole_values_of_the_slots_of_a_lost_file_and_no_others(e
     expect((keys := sorted(s.node.do("KEYS", "{z}*"))) == [b"{z}whole", b"{z}whole-text"], keys)
     expect(set(s.node.do("SMEMBERS", "{z}whole")) == set(members) and s.node.do("GET", "{z}whole-text") == b"x" * 200000)
     expect(0 < s.node.do("TTL", "{z}whole-text") <= 5000)
+
+
+@scenario(limit=120, backends=EPOLL, real_timers=True)
+def a_salvage_names_an_incomplete_set_and_keeps_the_entries_of_a_stream_without_its_groups(env):
+    s = Subject(env)
+    s.flip(value("member50")[100:116]), s.flip(value("consumer50")[100:116])
+    s.serve()
+    expect({"stored set"} <= set(absent := s.served()) and "stored stream" not in absent, absent)
+    said = check_salvage(s, absent)
+    expect('Lost: the key "{app}set"' in said and 'consumer groups of the key "{app}stream"' in said, said)
+
+
+@scenario(limit=120, backends=EPOLL, real_timers=True)
+def a_salvage_combines_survivors_with_different_bad_blocks(env):
+    s = Subject(env, nodes=3)
+    other = pathlib.Path(s.cluster.nodes[0].dir)
+    s.serve()
+    expect(s.node.do("DEL", deleted := "stored{app}:9") == 1 and s.node.do("WAIT", 2, 0) == 2)
+    s.cluster.kill_all()
+    rows = b"".join(p.read_bytes() for p in other.glob("engine/*.sst"))
+    needles = sorted((value(f"stored{{app}}:{i}")[200:232] for i in range(60)), key=rows.index)
+    s.flip(needles[10]), s.flip(needles[45], other)
+    expect("STILL WHOLE" in (done := s.recover("--yes", "--salvage", other)).stdout, done)
+    s.serve()
+    expect(list(absent := s.served()) == [deleted], absent)
 
 
 @remedy("set-aside")

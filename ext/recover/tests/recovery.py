@@ -201,6 +201,26 @@ def the_log_of_a_witness_continues_the_backup(env):
     expect(count(serve(first), "early") == 100 and count(first, "late") == 100)
 
 
+@scenario(limit=120, backends=EPOLL, real_timers=True)
+def the_writes_in_the_log_of_a_witness_can_be_read_apart(env):
+    c = seeded(env, False, nodes=2, spares=1, groups=1)
+    witness = c.newcomer()
+    witness.extra = [*c.nodes[0].extra, "--witness"]
+    c.joined(witness.start())
+    c.settled({1: (1, 1), 2: (1, 1), 3: (1, 1)})
+    c.nodes[1].kill()
+    write(c.nodes[0], "late")
+    c.kill_all()
+    (apart,) = env.cluster(nodes=1, groups=1, log_mib=8).nodes
+    os.makedirs(os.path.dirname(apart.dir), exist_ok=True)
+    shutil.move(witness.dir, apart.dir)
+    expect("STILL WHOLE" in recover_apart(apart) and count(serve(apart), "late") == 100)
+
+
+def recover_apart(n):
+    return run([n.cluster.synod, "recover", "--data", n.dir, "--apart", "--yes"], check=True).stdout
+
+
 def flip_a_bit(path, offset):
     with open(path, "r+b") as file:
         file.seek(offset)
@@ -354,6 +374,9 @@ def writes_that_the_cluster_has_lost_are_reported_and_can_be_read(env):
     shutil.move(f"{env.dir}/earlier", forgets.dir)
     c.wait_ready([forgets.start(), lags.start()])
     write(lags, "new", 10)
+    c.kill_all()
+    refuses(lags, "two histories", holds.dir)
+    c.wait_ready([forgets.start(), lags.start()])
     holds.start()
     until(30, "doctor reports the loss", lambda: "writes-lost" in run([env.synod, "doctor", "--json", "--at", f"{lags.host}:{lags.port}"]).stdout)
     expect(count(holds, "lost") == 0 and count(holds, "new") == 10 and lags.status()["cluster"]["state"] == "degraded")
@@ -422,6 +445,16 @@ def the_command_can_be_repeated_after_a_crash_at_each_change_of_a_name(env):
             if done.returncode == 0:
                 break
     expect(crashes >= 12, crashes)
+
+
+@scenario(limit=120, backends=EPOLL, real_timers=True)
+def the_data_of_an_interrupted_recovery_can_be_set_aside(env):
+    c = seeded(env, False, nodes=1, groups=1)
+    (n,) = c.nodes
+    n.kill()
+    shutil.copytree(f"{n.dir}/engine", f"{n.dir}/recovery.ready/engine")
+    expect("This node is empty" in recover(n, "--set-aside"))
+    expect(len(list(pathlib.Path(n.dir).glob("aside-*/engine"))) == 2 and "engine" not in os.listdir(n.dir))
 
 
 @scenario(limit=120, backends=EPOLL, real_timers=True)

@@ -331,6 +331,19 @@ TEST(survivors_that_meet_every_quorum_need_no_cut)
     assert_true(o.is_possible && o.limit == RECOVERY_UNLIMITED && o.steps_kept == 40);
 }
 
+/* The other groups have had no entry since their elections, which precede the first map. */
+TEST(no_plan_ends_before_the_first_cluster_map, CI)
+{
+    for (uint64_t seed = 0; seed < 4; seed++) {
+        struct bank *b = bank_open(seed, 3, 4, false, 1u << 20);
+        b->wants_one_time = true;
+        client_check(client_open(&b->c, 0), "SET {b} 1", "+OK\r\n");
+        cluster_run(&b->c, 50);
+        destroy(b, 1);
+        assert_int_equal(recover(b).limit, RECOVERY_UNPROVEN);
+    }
+}
+
 /* Node 0 keeps writes under high ballots, which node 1 forgets and node 2 never gets. */
 static struct audited recover_two_histories(bool have_met)
 {

@@ -566,6 +566,16 @@ bool replay_add_rows(struct replay *r, const char *name, struct engine *from, ui
     return !has_failed(r);
 }
 
+bool replay_add_row(struct replay *r, const char *name, struct bytes key, struct bytes value,
+                    int64_t now_ms)
+{
+    (void)snprintf(r->name, sizeof r->name, "%s", name);
+    if (!key_is_valid(key)) return fail_malformed(r, "a row");
+    note_time(r, now_ms);
+    write_row(r, &(struct effect){.op = EFFECT_PUT, .key = key, .value = value});
+    return !has_failed(r) && flush_if_full(r);
+}
+
 bool replay_add_entry(struct replay *r, const char *name, const struct plan_cut *cuts, size_t count,
                       uint64_t ts, struct bytes value)
 {

@@ -44,6 +44,9 @@ struct replay_supplement {
  * `name` describes the source in errors. */
 bool replay_add_rows(struct replay *r, const char *name, struct engine *from, uint16_t slot_lo,
                      uint16_t slot_hi, int64_t now_ms);
+/* Adds one row of such a replica. It takes effect in order with the entries. */
+bool replay_add_row(struct replay *r, const char *name, struct bytes key, struct bytes value,
+                    int64_t now_ms);
 /* Applies a DATA entry with the timestamp `ts` to those cuts that include it. They ascend by slot.
  */
 bool replay_add_entry(struct replay *r, const char *name, const struct plan_cut *cuts, size_t count,
