@@ -9,6 +9,7 @@ node_sources = files(
   'wire/shared_buf.c',
   'wire/wire.c',
   'core/clock.c',
+  'core/clock_hold.c',
   'core/commit_clock.c',
   'core/core.c',
   'core/event_log.c',

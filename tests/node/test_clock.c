@@ -356,6 +356,93 @@ TEST(a_lock_and_a_token_from_just_after_the_first_setting_of_the_clock_last)
     cluster_deinit(&c);
 }
 
+/* Starts a single node whose clock is wrong by `error_ms`, after a boot with the right time if
+ * `has_data` is set. Takes a lock for 100 s, and sends a token that lasts 200 s. */
+static struct client *lock_before_the_setting(struct cluster *c, int64_t error_ms, bool has_data)
+{
+    cluster_prepare(c, 1, 4, 1);
+    if (has_data) {
+        cluster_start(c, 0);
+        cluster_settle(c);
+        client_check(client_open(c, 0), "SET old 1", "+OK\r\n");
+        cluster_kill(c, 0);
+    }
+    world_wall_jump(c->w, 0, error_ms);
+    cluster_start(c, 0);
+    cluster_settle(c);
+    struct client *k = client_open(c, 0);
+    client_check(k, "SET lock 1 NX PX 100000", "+OK\r\n");
+    client_check(k, "HSETEX fields PX 100000 FIELDS 1 f 1", ":1\r\n");
+    client_check(k, "IDEMPOTENT once PX 200000 INCR n", ":1\r\n");
+    return k;
+}
+
+static void run_until(struct cluster *c, uint64_t start, uint64_t seconds)
+{
+    world_run(c->w, start + seconds * 1000 * MILLISECOND, NULL);
+}
+
+TEST(locks_and_tokens_outlast_the_first_setting_of_the_clock, CI)
+{
+    for (int boot = 0; boot < 3; boot++) { /* the first, a later one, and one with a stale clock */
+        struct cluster c;
+        int64_t error_ms = boot == 2 ? 0 : TO_1970_MS, downtime_ms = 72 * HOUR_MS;
+        struct client *k = lock_before_the_setting(&c, error_ms, boot);
+        uint64_t start = world_now(c.w);
+        world_wall_jump(c.w, 0, downtime_ms - error_ms);
+        run_until(&c, start, 70);
+        int64_t true_ms = WORLD_EPOCH_MS + downtime_ms + (int64_t)(world_now(c.w) / MILLISECOND);
+        assert_in_range(c.member[0].node->wall_ms, true_ms - 1000, true_ms + 1000);
+        assert_in_range(number_after(k, "PTTL lock", ":"), 29000, 30000);
+        run_until(&c, start, 99);
+        client_check(k, "EXISTS lock fields n", ":3\r\n");
+        run_until(&c, start, 101);
+        client_check(k, "HLEN fields\r\nEXISTS lock", ":0\r\n:0\r\n");
+        run_until(&c, start, 199);
+        client_check(k, "IDEMPOTENT once PX 200000 INCR n", ":1\r\n");
+        run_until(&c, start, 201);
+        client_check(k, "IDEMPOTENT once PX 200000 INCR n", ":2\r\n");
+        cluster_deinit(&c);
+    }
+}
+
+/* The hold ends after 200 s, between the two kinds of lifetimes. */
+TEST(times_are_exact_during_a_hold_and_across_a_restart, CI)
+{
+    struct cluster c;
+    char command[96];
+    struct client *k = lock_before_the_setting(&c, TO_1970_MS, false);
+    uint64_t start = world_now(c.w);
+    world_wall_jump(c.w, 0, -TO_1970_MS);
+    client_check(k, "FEED CREATE f MATCH at*", "+OK\r\n");
+    long long now_ms = c.member[0].node->wall_ms;
+    for (int s = 50; s <= 250; s += 200) {
+        client_sendf(k, "SET in%d 1 EX %d", s, s), client_expect(k, "+OK\r\n");
+        client_sendf(k, "MSETEX 2 at%d 1 other%d 1 PXAT %lld", s, s, now_ms + s * 1000);
+        client_expect(k, ":1\r\n");
+        (void)snprintf(command, sizeof command, "PEXPIRETIME at%d", s);
+        check_time(k, command, now_ms + s * 1000);
+        (void)snprintf(command, sizeof command, "TTL in%d", s);
+        assert_int_equal(number_after(k, command, ":"), s);
+    }
+    client_check(k, "SET past 1 PXAT 1\r\nEXISTS past", "+OK\r\n:0\r\n");
+    assert_in_range(number_after(k, "XADD samples * v 1", "\r\n"), now_ms, now_ms + 1000);
+    cluster_run(&c, 2000);
+    assert_in_range(number_after(k, "XRANGE __feed__:f - +", "expire\r\n$13\r\n"), now_ms + 49990,
+                    now_ms + 50010);
+    k = restart_with_clocks(&c, 1, 0);
+    run_until(&c, start, 49);
+    client_check(k, "EXISTS lock in50 at50 other50", ":4\r\n");
+    run_until(&c, start, 52);
+    client_check(k, "EXISTS lock in50 at50 other50", ":1\r\n");
+    run_until(&c, start, 249);
+    client_check(k, "EXISTS in250 at250 other250", ":3\r\n");
+    check_time(k, "PEXPIRETIME at250", now_ms + 250000);
+    run_until(&c, start, 252);
+    client_check(k, "EXISTS in250 at250 other250", ":0\r\n");
+    cluster_deinit(&c);
+}
+
 TEST(an_expiry_time_stays_the_same_within_a_transaction_after_the_clock_was_ahead)
 {
     struct cluster c;

@@ -114,16 +114,15 @@ void file_edits_put_record(const struct node *n, struct buf *out)
     buf_blob(out, buf_bytes(&record));
 }
 
-void file_edits_load_record(struct node *n, struct bytes stored)
+void file_edits_load_record(struct node *n, struct reader *in)
 {
     struct file_edits *e = n->access.edits;
-    struct reader outer = reader_of(stored);
-    uint64_t sum = reader_u64(&outer);
-    struct bytes record = reader_blob(&outer);
+    uint64_t sum = reader_u64(in);
+    struct bytes record = reader_blob(in);
     struct reader r = reader_of(record);
     struct bytes users = reader_blob(&r), settings = reader_blob(&r);
     uint32_t deletions = reader_u32(&r);
-    if (outer.bad || r.bad || hash64(record, n->identity.cluster) != sum) return;
+    if (in->bad || r.bad || hash64(record, n->identity.cluster) != sum) return;
     replace(&e->recorded.users, users);
     replace(&e->recorded.settings, settings);
     e->deletions = deletions;
@@ -272,6 +271,66 @@ static void on_settings_reply(void *ctx, struct parsed_reply result)
     if (!end_sending(n, result)) return;
     record_settings(n);
     n->access.edits->has_checked_settings = true; /* this node's map may not have them yet */
+}
+
+void file_edits_put_origin(struct buf *list, struct parameter p)
+{
+    SCOPED_BUF name = {};
+    buf_printf(&name, "from-file-%.*s", (int)p.name.size, (const char *)p.name.data);
+    parameters_append(list, buf_bytes(&name), p.value);
+}
+
+static bool is_from_file(struct bytes cluster, struct parameter p)
+{
+    SCOPED_BUF origin = {};
+    file_edits_put_origin(&origin, p);
+    struct reader r = reader_of(buf_bytes(&origin));
+    return has_entry(cluster, p) && parameters_next(&r, &p) && has_entry(cluster, p);
+}
+
+/* Lists the file's settings that the edit puts into the cluster map. A limit brings the policies
+ * that the cluster lacks, because without them it would reject writes instead of evicting. */
+static void list_new_settings(struct bytes before, struct bytes after, struct bytes cluster,
+                              struct buf *set)
+{
+    struct parameter p;
+    struct bytes value;
+    bool sets_limit = false;
+    for (struct reader r = reader_of(after); parameters_next(&r, &p);) {
+        if (has_entry(before, p) || (parameters_find(cluster, p.name, &value) &&
+                                     !has_entry(before, (struct parameter){p.name, value})))
+            continue;
+        parameters_append(set, p.name, p.value);
+        file_edits_put_origin(set, p);
+        sets_limit |=
+            bytes_equal(p.name, BYTES("maxmemory")) || bytes_starts_with(p.name, "maxmemory-db");
+    }
+    for (struct reader r = reader_of(after); sets_limit && parameters_next(&r, &p);) {
+        if (!bytes_starts_with(p.name, "maxmemory-policy") || !has_entry(before, p) ||
+            parameters_find(cluster, p.name, &value))
+            continue;
+        parameters_append(set, p.name, p.value);
+        file_edits_put_origin(set, p);
+    }
+}
+
+static void on_epoch_reply(void *ctx, struct parsed_reply result)
+{
+    struct node *n = ctx;
+    struct parsed_reply epoch;
+    if (!end_sending(n, result) || !reply_parse_next(&result, &epoch)) return;
+    n->access.edits->start_epoch = (uint64_t)epoch.number;
+    n->access.edits->retry_at = 0;
+    node_schedule_tick(n, 0);
+}
+
+/* After a crash, the saved map may lack the last CONFIG SET. An empty change returns an epoch that
+ * covers it. */
+static void send_epoch_request(struct node *n)
+{
+    n->access.edits->is_sending = true;
+    router_send_args(n, 0, "synod|map", (struct bytes[]){BYTES("config"), BYTES(""), BYTES("")}, 3,
+                     on_epoch_reply, n);
 }
 
 /* A value from CONFIG SET overrides a file, as it does for all other settings. */

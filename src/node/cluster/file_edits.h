@@ -31,7 +31,11 @@ void file_edits_free(struct node *n);
 
 /* Append and load the record (docs/internals/formats.md). A damaged one is ignored. */
 void file_edits_put_record(const struct node *n, struct buf *out);
-void file_edits_load_record(struct node *n, struct bytes stored);
+void file_edits_load_record(struct node *n, struct reader *in);
+
+/* Appends the entry of the cluster map which shows that a file has given the setting its value.
+ * CONFIG SET removes it, so that the value outlasts the file's line. */
+void file_edits_put_origin(struct buf *list, struct parameter p);
 
 /* Notes that ACL LOAD has read this text. It enters the record once the cluster's users match. */
 void file_edits_note_load(struct node *n, struct bytes text);

@@ -12,6 +12,7 @@
 #include "base/map.h"
 #include "base/prng.h"
 #include "node/core/clock.h"
+#include "node/core/clock_hold.h"
 #include "node/core/commit_clock.h"
 #include "node/core/group_log.h"
 #include "node/core/node_modules.h"
@@ -66,6 +67,7 @@ struct node {
     uint64_t now;    /* monotonic ns at the start of this iteration or handler */
     int64_t wall_ms; /* Unix time in ms (node_set_wall_ms) */
     struct clock clock;
+    struct clock_hold clock_hold;
     struct commit_clock commit_clock;
     struct timer_heap timers; /* the heap of all timers */
     struct prng random;
@@ -320,6 +322,8 @@ static inline void node_prepare_view(const struct node *n, uint32_t user_id, str
     v->user = users_by_request_id(n->access.users, user_id);
     if (!v->wall_ms) v->wall_ms = n->wall_ms;
     v->may_lag |= node_doubts_clock(n);
+    v->hold = n->clock_hold.current;
+    v->lifetimes_end_ms = (_Atomic int64_t *)&n->clock_hold.lifetimes_end_ms;
     v->cluster_version = node_cluster_version(n);
     v->group_effects_max = n->replicas.effects_max;
     v->colocation = &n->identity.colocation;
