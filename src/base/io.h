@@ -163,6 +163,7 @@ struct io_ops {
     void (*conn_close)(struct io *, struct io_conn *, bool flush);
     void (*conn_pause)(struct io *, struct io_conn *, bool paused);
     bool (*conn_has_ended)(struct io *, struct io_conn *);
+    int (*conn_check_user)(struct io *, struct io_conn *);               /* may be NULL */
     void (*conn_send_last)(struct io *, struct io_conn *, struct bytes); /* may be NULL */
     /* Schedules the connection's output buffer to be sent at the end of this iteration. */
     void (*conn_dirty)(struct io *, struct io_conn *);
@@ -306,6 +307,13 @@ static inline void io_conn_pause(struct io_conn *c, bool paused)
 static inline bool io_conn_has_ended(struct io_conn *c)
 {
     return c->ended || c->io->ops->conn_has_ended(c->io, c);
+}
+/* Returns 0 if the other end of a connection that has received data is a socket of this process's
+ * user on this machine. Otherwise returns -EACCES, -ENOTCONN if that end has closed or is remote,
+ * or another negative errno if the system does not tell. */
+[[nodiscard]] static inline int io_conn_check_user(struct io_conn *c)
+{
+    return c->io->ops->conn_check_user ? c->io->ops->conn_check_user(c->io, c) : 0;
 }
 /* Only for a process that is crashing: tries to send a short message at once, ahead of the output
  * buffer, which is never sent. Does nothing if that could split an earlier message. Blocks for some

@@ -121,6 +121,7 @@ static const struct io_ops host_io_ops = {
     .conn_close = conn_close,
     .conn_pause = conn_pause,
     .conn_has_ended = conn_has_ended,
+    .conn_check_user = conn_check_user,
     .conn_send_last = conn_send_last,
     .conn_dirty = conn_dirty,
     .file_open = files_open,

@@ -342,6 +342,7 @@ struct io_conn *conn_connect(struct io *io, const char *address, const struct io
 void conn_close(struct io *io, struct io_conn *c, bool flush);
 void conn_pause(struct io *io, struct io_conn *c, bool paused);
 bool conn_has_ended(struct io *io, struct io_conn *c);
+int conn_check_user(struct io *io, struct io_conn *c);
 void conn_send_last(struct io *io, struct io_conn *c, struct bytes message);
 void conn_dirty(struct io *io, struct io_conn *c);
 

@@ -281,6 +281,7 @@ struct node_config {
     /* Random, and the same in all lanes of this host. If it is not empty, there is no `secret`, and
      * the node guards its peer port (peer_tls_is_locked_out). */
     struct bytes host_secret;
+    bool checks_peer_user;     /* no secret protects the peer port (peer_tls_check_user) */
     struct bytes other_secret; /* second secret accepted on incoming connections */
     bool no_client_handoff;    /* never send clients another node's address to reconnect to */
     /* Keeps the cluster at its present wire and disk format version after a software upgrade, so

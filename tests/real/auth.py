@@ -6,13 +6,14 @@ Usage: auth.py SYNOD
 import os
 import pathlib
 import select
+import shutil
 import signal
 import socket
 import sys
 import time
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
-from harness import Conn, expect, free_ports, main, options_parse, refused, run, scenario, until
+from harness import Conn, Skip, expect, free_ports, main, options_parse, refused, run, scenario, until
 from network import Network, move_into_a_namespace
 
 
@@ -77,6 +78,32 @@ def a_single_host_with_a_password_accepts_no_peer_without_its_secret(env):
     windows.write_bytes(b"\xef\xbb\xbf0123456789abcdef\r\n")
     friend = launch("friend", port + 5, *joins, "--secret-file", windows)
     until(30, "a node with the secret joins", lambda: card(friend) == b"4111")
+
+
+@scenario(backends=("epoll", "uring"), tag="ci")
+def hosts_with_a_password_and_no_secret_accept_only_their_own_system_user(env):
+    if os.geteuid() or not shutil.which("setpriv"):
+        raise Skip("running a node as another user needs root and setpriv")
+    nodes = [n.start("--requirepass", "sesame") for n in env.cluster(nodes=2, groups=1).nodes]
+
+    def send(node, *command):
+        with node.conn() as k:
+            return k.pipeline([("AUTH", "sesame"), command])[1]
+
+    until(60, "the cluster has data", lambda: send(nodes[0], "SET", "card", "4111") == b"OK")
+    os.chmod(env.dir, 0o1777)
+    program = shutil.copy(env.synod, env.dir)
+
+    def join(name, *prefix):
+        port = free_ports(1)
+        return env.spawn(name, [*prefix, program, "server", "--data", f"{env.dir}/{name}", "--listen", f"127.0.0.1:{port}", "--memory", "512mb",
+                                "--wal-segment-size", "8mb", "--seeds", f"{nodes[0].host}:{nodes[0].port + 10000}", "--requirepass", "sesame"], port)
+
+    stranger = join("stranger", "setpriv", "--reuid", "65534", "--regid", "65534", "--clear-groups")
+    stranger.ended(30)
+    expect("only peers of its own system user" in stranger.log_text(), stranger.log_text())
+    friend = join("friend")
+    until(30, "a node of the same user joins", lambda: send(friend, "GET", "card") == b"4111")
 
 
 @scenario(backends=("epoll",), tag="ci")

@@ -289,8 +289,7 @@ static int protect_peer_port(struct security *g, const struct server_options *o)
         g->log(NULL, LOG_LEVEL_WARN,
                "no --secret-file is set, so the peer port listens on loopback only; set it before "
                "adding nodes on other machines");
-    } else if ((o->password || o->users_file || o->redis.users) &&
-               (has_other_seeds(o) || o->peer_port_unprotected)) {
+    } else if ((o->password || o->users_file || o->redis.users) && o->peer_port_unprotected) {
         g->log(NULL, LOG_LEVEL_WARN,
                "no --secret-file is set, so local users can bypass the password through the peer "
                "port; set --secret-file to prevent this");
@@ -438,8 +437,8 @@ bool security_configure(struct security *g, struct host *h, struct node_config *
     c->secret = buf_bytes(&g->secret);
     c->other_secret = buf_bytes(&g->other_secret);
     c->rescue_password = rescue_password_create(g);
-    if (!g->secret.size && !o->tls.cluster && !o->peer_port_unprotected && !has_other_seeds(o))
-        c->host_secret = bytes_str(g->rescue);
+    c->checks_peer_user = !g->secret.size && !o->tls.cluster && !o->peer_port_unprotected;
+    if (c->checks_peer_user && !has_other_seeds(o)) c->host_secret = bytes_str(g->rescue);
     c->callbacks.users_file = o->users_file || o->redis.users ? users_file : NULL;
     c->callbacks.audit = o->audit_file ? audit_line : NULL;
     c->bind.peer = g->bind_peer;

@@ -3,6 +3,7 @@
 #include "base/array.h"
 #include "redis/acl/users.h"
 
+#include <errno.h>
 #include <stdio.h>
 
 static bool is_enabled(const struct node *n)
@@ -42,11 +43,30 @@ static struct bytes secret_for(const struct node *n, const char *address)
     return n->config.secret;
 }
 
-bool peer_tls_is_locked_out(const struct node *n, const struct peer_auth *auth)
+static bool needs_login(const struct node *n)
 {
     const struct user *anyone = n->access.users->user[0];
-    return n->config.host_secret.size && !auth->secret.size &&
-           !(anyone->on && anyone->nopass && anyone->unrestricted) && hosts_is_alone(n);
+    return !(anyone->on && anyone->nopass && anyone->unrestricted);
+}
+
+bool peer_tls_is_locked_out(const struct node *n, const struct peer_auth *auth)
+{
+    return n->config.host_secret.size && !auth->secret.size && needs_login(n) && hosts_is_alone(n);
+}
+
+const char *peer_tls_check_user(const struct node *n, struct io_conn *c,
+                                const struct peer_auth *auth)
+{
+    if (!n->config.checks_peer_user || auth->secret.size || !needs_login(n)) return nullptr;
+    switch (io_conn_check_user(c)) {
+    case 0: return nullptr;
+    case -EACCES:
+        return "a node with a password and no secret accepts only peers of its own system user; "
+               "give all nodes the same --secret-file";
+    default:
+        return "cannot find the system user of the peer, which may have exited; if this persists, "
+               "give all nodes the same --secret-file";
+    }
 }
 
 struct io_conn *peer_tls_connect(struct node *n, const char *address, const struct io_handler *h,

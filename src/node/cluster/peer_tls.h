@@ -20,6 +20,11 @@ void peer_tls_accept_lane(struct node *n, struct io_conn *c, struct peer_auth *a
 /* Returns true if an incoming connection may send nothing but PROBE. A peer can read all data, so
  * a host without a secret accepts no peer while it is alone and its clients need to log in. */
 bool peer_tls_is_locked_out(const struct node *n, const struct peer_auth *auth);
+/* Returns why a connection that has received data may not be a peer's, or nullptr. Without a
+ * secret, a node whose clients need to log in trusts only its own system user, who can read its
+ * files. */
+[[nodiscard]] const char *peer_tls_check_user(const struct node *n, struct io_conn *c,
+                                              const struct peer_auth *auth);
 /* Connects to a peer address, like io_connect, and starts the authentication in *auth. The caller
  * may write its first frame once auth->state is PEER_AUTH_DONE. With TLS that is at once, because
  * the backend holds the output until the TLS handshake has succeeded. */

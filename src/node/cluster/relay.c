@@ -22,6 +22,7 @@ struct tunnel {
     uint16_t target;
     uint16_t next_relay;   /* through which conn[TARGET] passes; 0: none */
     struct peer_auth auth; /* of conn[TARGET] */
+    bool has_checked_user; /* of conn[TARGET] */
     uint64_t idle_at;      /* by then, the dialler must send again */
 };
 
@@ -91,7 +92,10 @@ static size_t on_data(void *ctx, struct io_conn *c, struct bytes in)
     struct io_conn *to = t->conn[!side_of(t, c)];
     node_begin_event(n);
     if (t->auth.state != PEER_AUTH_DONE) return authenticate(t, in);
-    if (io_conn_backlog(to) && tunnels_exceed_budget(n)) {
+    bool is_foreign =
+        c == t->conn[TARGET] && !t->has_checked_user && peer_tls_check_user(n, c, &t->auth);
+    t->has_checked_user |= c == t->conn[TARGET];
+    if (is_foreign || (io_conn_backlog(to) && tunnels_exceed_budget(n))) {
         tunnel_close(t, false);
         return in.size;
     }

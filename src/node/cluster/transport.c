@@ -41,14 +41,19 @@ static void warn_of_plaintext(struct node *n, const struct io_conn *c)
              c->peer);
 }
 
-static void reject_stranger(struct node *n, struct io_conn *c)
+/* Returns false if the other end may act as a peer. */
+static bool reject_if_stranger(struct node *n, struct io_conn *c, const struct peer_auth *auth)
 {
-    static const char why[] =
-        "a single node with a password accepts only peers that have its secret; restart it and the "
-        "new node with the same --secret-file";
-    refusal_put(io_conn_out(c), REFUSAL_INVALID, why);
+    bool is_incoming = !c->user;
+    const char *why = is_incoming && peer_tls_is_locked_out(n, auth)
+                          ? "a single node with a password accepts only peers that have its "
+                            "secret; restart it and the new node with the same --secret-file"
+                          : peer_tls_check_user(n, c, auth);
+    if (!why) return false;
+    if (is_incoming) refusal_put(io_conn_out(c), REFUSAL_INVALID, why);
     if (handshake_may_warn(n))
-        node_log(n, LOG_LEVEL_WARN, "rejected the peer connection from %s: %s", c->peer, why);
+        node_log(n, LOG_LEVEL_WARN, "rejected the peer connection with %s: %s", c->peer, why);
+    return true;
 }
 
 static void out_send_hello(struct peer *p)
@@ -78,8 +83,8 @@ static bool on_handshake_frame(struct node *n, struct io_conn *c, uint8_t type,
         if (auth->state != PEER_AUTH_FAILED) return true;
         dialled ? peer_warn(dialled, TEXT_SECRET_MISMATCH, dialled->address)
                 : handshake_reject(n, c);
-    } else if (type != WIRE_PROBE && !dialled && peer_tls_is_locked_out(n, auth)) {
-        reject_stranger(n, c);
+    } else if (type != WIRE_PROBE && reject_if_stranger(n, c, auth)) {
+        return false;
     } else if (type == WIRE_HELLO && wire_get_hello(payload, &h)) {
         *peer = (dialled ? out_hello : in_hello)(n, c, &h);
         if (!*peer && handshake_is_held(n, c)) return true;
