@@ -103,7 +103,7 @@ def tables_are_available_as_json_from_the_node_in_synod_at(env):
     retention = ["set", "backup-retention-seconds"]
     synod(*retention, "180d")
     done = run([env.synod, *retention, "30d", "--at", f"{node.host}:{node.port}"])
-    expect(done.returncode == 1 and "older than 30d, and now keeps 180d" in done.stderr, done)
+    expect(done.returncode == 1 and "deletes restore points" in done.stderr and "--force" in done.stderr, done)
     synod(*retention, "30d", "--force")
     expect(shown(*retention) == {retention[1]: 30 * 86400})
 

@@ -27,10 +27,12 @@ static const struct client_reply *config_get(struct client *c, const char *patte
 }
 
 /* The node retries the change itself. Prints a refusal without the preamble that Redis's has. */
-static int config_set(struct client *c, const char *name, const char *value, const char *operation)
+static int config_set(struct client *c, const char *name, const char *value, bool force,
+                      const char *operation)
 {
-    client_append(
-        c, 4, (struct bytes[]){BYTES("CONFIG"), BYTES("SET"), bytes_str(name), bytes_str(value)});
+    client_append(c, force ? 6 : 4,
+                  (struct bytes[]){BYTES("CONFIG"), BYTES("SET"), bytes_str(name), bytes_str(value),
+                                   BYTES("force"), BYTES("yes")});
     const struct client_reply *r = client_wait(c);
     if (!r) return cli_fail("%s", client_error(c));
     if (r->type != CLIENT_ERROR) return EXIT_DONE;
@@ -101,27 +103,6 @@ static int check_value(const char *command, const char *name, const char *value)
                  : cli_usage(command, "%s cannot be '%s': %.*s", name, value, SHOWN(why));
 }
 
-/* Refuses a shorter retention, because the cluster would delete restore points at once. */
-static int check_retention(struct client *c, const char *value)
-{
-    char text[2][QUANTITY_TEXT_SIZE];
-    struct setting_key key;
-    int64_t now_s = 0, next_s = 0;
-    const struct client_reply *r = config_get(c, RETENTION);
-    if (!r) return EXIT_FAILED;
-    (void)bytes_to_i64(r->items[1].text, &now_s);
-    if (setting_find(BYTES(RETENTION), &key))
-        (void)setting_parse(key.row, bytes_str(value), &next_s, NULL);
-    if (!next_s || (now_s && next_s >= now_s)) return EXIT_DONE;
-    quantity_format((uint64_t)next_s, QUANTITY_LONG_SECONDS, text[0]);
-    return cli_fail(
-        "the cluster would delete the restore points that are older than %s, and now "
-        "keeps %s; `synod backup prune --dry-run --keep-for %s` lists them; add --force "
-        "to delete them",
-        text[0], now_s ? quantity_format((uint64_t)now_s, QUANTITY_LONG_SECONDS, text[1]) : "all",
-        text[0]);
-}
-
 /* `names` lists all settings, and ends with {0}. */
 static int run_set(int argc, char **argv, const struct option *names)
 {
@@ -152,11 +133,9 @@ static int run_set(int argc, char **argv, const struct option *names)
 
     struct client *c = admin_connect(at);
     if (!c) return EXIT_FAILED;
-    if (sets_retention && !force) status = check_retention(c, argv[2]);
-    if (status == EXIT_DONE)
-        status = force && !sets_retention ? admin_call_ok(c, "SYNOD SET replicas %s FORCE", argv[2])
-                 : count == 2             ? config_set(c, argv[1], argv[2], "change the setting")
-                                          : show(c, count ? argv[1] : "*", json);
+    status = force && !sets_retention ? admin_call_ok(c, "SYNOD SET replicas %s FORCE", argv[2])
+             : count == 2             ? config_set(c, argv[1], argv[2], force, "change the setting")
+                                      : show(c, count ? argv[1] : "*", json);
     if (status == EXIT_DONE && count == 2)
         printf("%s is %s now\n", argv[1], *argv[2] ? argv[2] : "empty");
     client_free(c);
@@ -193,7 +172,7 @@ static int upgrade(struct client *c, bool finishes)
     (void)bytes_to_i64(r->items[1].text, &version);
     snprintf(newest, sizeof newest, "%d", CLUSTER_VERSION);
     if (version < CLUSTER_VERSION && finishes) {
-        if (config_set(c, "cluster-version", newest, "finish the upgrade") != EXIT_DONE)
+        if (config_set(c, "cluster-version", newest, false, "finish the upgrade") != EXIT_DONE)
             return EXIT_FAILED;
         version = CLUSTER_VERSION;
     }

@@ -365,8 +365,10 @@ static void local_config_get(struct local_context *l)
 
 /* The validated arguments of a CONFIG SET. */
 struct change {
-    struct buf names;             /* a list (ring/parameters.h) of all parameters so far */
-    struct buf settings;          /* a list of the cluster-wide settings */
+    struct buf names;              /* a list (ring/parameters.h) of all parameters so far */
+    struct buf settings;           /* a list of the cluster-wide settings */
+    const struct bytes *shortened; /* the name of a retention that gets shorter, or NULL */
+    bool is_forced;
     const struct bytes *password; /* the value of requirepass, or NULL */
     const struct bytes *of_node;  /* the name of a parameter of this node that changes, or NULL */
     const struct bytes *of_host[NODE_SETTINGS_MAX]; /* for node_settings.set */
@@ -451,9 +453,27 @@ static bool add_cluster_version(struct node *n, struct change *c, const struct b
            agreed_options_permit_upgrade(n, node_release_version(n), &c->why);
 }
 
-static bool add_setting(struct node *n, struct change *c, const struct setting_key *key,
-                        struct bytes value)
+/* Returns true if the setting is the backup's retention, and `value` would delete restore points.
+ */
+static bool shortens_retention(const struct node *n, const struct setting_key *key,
+                               struct bytes value)
 {
+    int64_t now_s, next_s;
+    return key->row->bound == SETTING_AT_LEAST_OWN_OR_ZERO &&
+           setting_parse(key->row, settings_lookup(n, key->row, bytes_str(key->name)), &now_s,
+                         nullptr) &&
+           setting_parse(key->row, value, &next_s, nullptr) &&
+           setting_crosses_bound(key->row, next_s, now_s);
+}
+
+#define SHORTER_RETENTION                                                                          \
+    "a shorter retention deletes restore points, which `synod backup prune --dry-run --keep-for "  \
+    "DURATION` lists; to confirm, use `synod set` with --force"
+
+static bool add_setting(struct node *n, struct change *c, const struct setting_key *key,
+                        const struct bytes *pair)
+{
+    struct bytes value = pair[1];
     int64_t clients;
     if (key->row->node_only)
         return bytes_equal(value, settings_lookup(n, key->row, bytes_str(key->name))) ||
@@ -475,6 +495,7 @@ static bool add_setting(struct node *n, struct change *c, const struct setting_k
                    (int)own->size, (const char *)own->data, key->name);
         return false;
     }
+    if (shortens_retention(n, key, value)) c->shortened = pair;
     return note_name(c, key->name) && setting_append(key, value, &c->settings, &c->why);
 }
 
@@ -508,7 +529,9 @@ static bool add_argument(struct node *n, struct change *c, const struct bytes *p
         return note_name(c, host_setting_name(n, host));
     }
     if (p) return add_node_parameter(n, c, p, pair);
-    if (setting_find(pair[0], &key)) return add_setting(n, c, &key, pair[1]);
+    if (setting_find(pair[0], &key)) return add_setting(n, c, &key, pair);
+    if (bytes_equal_nocase(pair[0], "force") && bytes_equal_nocase(pair[1], "yes"))
+        return c->is_forced = true;
     if (bytes_equal_nocase(pair[0], "cluster-version")) return add_cluster_version(n, c, pair);
     const struct placement_setting *placement = placement_setting_find(pair[0]);
     if (placement) {
@@ -583,6 +606,8 @@ void local_config_set(struct local_context *l)
     while (i < a->count && add_argument(l->n, &c, &a->v[i])) i += 2;
     if (i < a->count)
         reply_refusal(l, a->v[i], buf_bytes(&c.why));
+    else if (c.shortened && !c.is_forced)
+        reply_refusal(l, *c.shortened, BYTES(SHORTER_RETENTION));
     else if (c.alone && a->count > 4)
         reply_refusal(l, *c.alone,
                       BYTES("this setting cannot change atomically with others; send a separate "
@@ -611,8 +636,14 @@ static void local_config_reset(struct local_context *l)
     if (l->a->count - 2 > SET_NAMES_MAX)
         return reply_failf(l->out, FAILURE_LIMIT,
                            "wrong number of arguments for 'config|reset' command");
-    for (; i < l->a->count && setting_find(l->a->v[i], &key); i++)
+    for (; i < l->a->count && setting_find(l->a->v[i], &key); i++) {
+        struct bytes own = bytes_str(key.row->initial);
+        (void)parameters_find(buf_bytes(&l->n->cluster.settings->startup), bytes_str(key.name),
+                              &own);
+        if (shortens_retention(l->n, &key, own))
+            return reply_error(l->out, "ERR CONFIG RESET failed - " SHORTER_RETENTION);
         parameters_append(&removed, bytes_str(key.name), BYTES(""));
+    }
     if (i < l->a->count)
         reply_errorf(l->out,
                      "ERR CONFIG RESET failed - '%.*s' is not among the cluster's stored settings; "

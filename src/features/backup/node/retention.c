@@ -32,6 +32,36 @@ static bool is_member(const struct node *n, int64_t node)
     return false;
 }
 
+static int64_t longest_retention_s(const struct node *n);
+
+/* The loss of a record of `seconds` would delete restore points without a confirmation. The former
+ * retention therefore becomes the cluster's value, which only a forced CONFIG SET shortens. */
+static void keep_retention(const struct node *n, int64_t seconds, struct buf *set)
+{
+    const struct setting *row = &backup_settings[SETTING_BACKUP_RETENTION_S];
+    char text[REPLY_I64_MAX];
+    int64_t now_s = setting_number(n, backup_setting(SETTING_BACKUP_RETENTION_S));
+    if (!setting_crosses_bound(row, now_s, seconds) ||
+        parameters_find(buf_bytes(set), bytes_str(row->name), &(struct bytes){}))
+        return;
+    size_t size = reply_format_i64(text, longest_retention_s(n));
+    parameters_append(set, bytes_str(row->name), bytes_of(text, size));
+}
+
+static void warn_if_kept(struct node *n, struct retention_record *r, struct bytes set)
+{
+    const char *name = backup_settings[SETTING_BACKUP_RETENTION_S].name;
+    long long own_s =
+        n->cluster.settings->value[backup_setting(SETTING_BACKUP_RETENTION_S)].own_number;
+    struct bytes kept;
+    if (r->has_warned || !parameters_find(set, bytes_str(name), &kept)) return;
+    r->has_warned = true;
+    node_log(n, LOG_LEVEL_WARN,
+             "%s stays %.*s, because this node's %lld would delete restore points; once all nodes "
+             "have the new option, confirm it with `synod set %s %lld --force`",
+             name, (int)kept.size, (const char *)kept.data, own_s, name, own_s);
+}
+
 /* Lists the changes that make this node's record correct. A node without a target has none. */
 static void list_changes(const struct node *n, bool removes_former, struct buf *set,
                          struct buf *removed)
@@ -45,8 +75,9 @@ static void list_changes(const struct node *n, bool removes_former, struct buf *
         if (!parse_record(p, &node, &seconds)) continue;
         bool own = node == n->identity.node;
         recorded |= own && seconds == v->own_number;
-        if (own ? !wanted : removes_former && !is_member(n, node))
-            parameters_append(removed, p.name, BYTES(""));
+        bool removes = own ? !wanted : removes_former && !is_member(n, node);
+        if (removes) parameters_append(removed, p.name, BYTES(""));
+        if (own || removes) keep_retention(n, seconds, set);
     }
     if (!wanted || recorded) return;
     char name[SETTING_NAME_SIZE];
@@ -64,7 +95,7 @@ static void on_reply(void *ctx, struct parsed_reply reply)
 void retention_record_tick(struct node *n, struct retention_record *r)
 {
     if (r->settings_generation == settings_generation(n) || !n->group_count || !n->ring.epoch ||
-        !node_due(n, r->retry_at))
+        !node_due(n, r->retry_at) || !ring_is_confirmed(n))
         return;
     struct buf set = {0}, removed = {0};
     list_changes(n, !r->settings_generation, &set, &removed);
@@ -72,6 +103,7 @@ void retention_record_tick(struct node *n, struct retention_record *r)
         r->settings_generation = settings_generation(n);
         return;
     }
+    warn_if_kept(n, r, buf_bytes(&set));
     r->retry_at = n->now + RETRY_NS;
     node_schedule_tick(n, r->retry_at);
     if (!r->in_flight) {

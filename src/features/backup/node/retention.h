@@ -5,7 +5,8 @@
  *
  * A client can move the coordinator to another node, and can stop or remove nodes. Each node
  * therefore records its option in the cluster map, as a parameter that CONFIG cannot name. The
- * record of a removed node counts until another node starts.
+ * record of a removed node counts until another node starts. A record that is lowered or removed
+ * leaves its value as the cluster's setting, so that a shorter retention needs a confirmation.
  *
  * Threading: event loop only. */
 #ifndef SYNOD_FEATURES_BACKUP_NODE_RETENTION_H
@@ -19,7 +20,7 @@ struct node;
 struct retention_record {
     uint64_t settings_generation; /* at which the record was last found correct, or 0 */
     uint64_t retry_at;
-    bool in_flight;
+    bool in_flight, has_warned;
 };
 
 /* Corrects this node's record if necessary. `r` must live as long as the node. */

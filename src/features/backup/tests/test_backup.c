@@ -745,6 +745,14 @@ static void expect_refusal(struct fixture *t, const char *line)
     buf_deinit(&storage);
 }
 
+static void expect_unconfirmed(struct fixture *t, const char *line)
+{
+    SCOPED_BUF storage = {};
+    struct client *k = client_open(&t->c, 0);
+    client_sendf(k, "%s", line);
+    assert_true(bytes_glob(BYTES("-ERR*--force*"), client_reply(k, &storage), false));
+}
+
 /* Makes full backups for longer than a retention of 1 s. */
 static void make_fulls(struct fixture *t)
 {
@@ -764,6 +772,10 @@ TEST(no_client_command_expires_a_restore_point_within_the_default_retention)
     expect_refusal(&t, "CONFIG SET backup-log-limit 1gb");
     expect_refusal(&t, "CONFIG SET backup-point-interval-ms 1001");
     command(&t, "CONFIG SET backup-retention-seconds 0 backup-log-limit 8gb");
+    expect_refusal(&t, "CONFIG SET backup-retention-seconds 604799 force yes");
+    expect_unconfirmed(&t, "CONFIG SET backup-retention-seconds 365d");
+    expect_unconfirmed(&t, "CONFIG RESET backup-retention-seconds");
+    command(&t, "CONFIG SET backup-retention-seconds 7d force yes");
     command(&t, "CONFIG RESET backup-retention-seconds");
     command(&t, "CONFIG SET backup-full-interval-seconds 0");
     assert_int_equal(retention_of(node_of(&t)).fulls, 7);
@@ -806,6 +818,9 @@ TEST(the_longest_retention_of_any_node_counts_even_while_that_node_is_down)
 
     t.c.member[2].config.startup_settings = buf_bytes(&t.settings);
     cluster_start(&t.c, 2);
+    make_fulls(&t);
+    expect_moments(&t, 0); /* the lower option is not confirmed yet */
+    command(&t, "CONFIG SET backup-retention-seconds 1 force yes");
     AWAIT(&t, status(&t)->fulls <= 2);
     assert_int_equal(restored_keys(&t, t.moment[0].ms), -1);
     stop(&t);
@@ -828,7 +843,9 @@ TEST(the_retention_of_a_removed_node_counts_until_another_node_starts)
     assert_int_equal(retention_of(node_of(&t)).duration_ms, 0);
     cluster_kill(&t.c, 1);
     cluster_start(&t.c, 1);
-    AWAIT(&t, retention_of(node_of(&t)).duration_ms == 2000);
+    AWAIT(&t, !setting_number(node_of(&t), backup_setting(SETTING_BACKUP_RETENTION_S)));
+    command(&t, "CONFIG SET backup-retention-seconds 2 force yes");
+    assert_int_equal(retention_of(node_of(&t)).duration_ms, 2000);
     stop(&t);
     buf_deinit(&all);
 }
@@ -850,7 +867,7 @@ TEST(a_shorter_retention_frees_space_on_a_full_target)
     }
     AWAIT(&t, status(&t)->errors > 5);
     uint64_t objects = object_bucket_stats(t.bucket).objects;
-    command(&t, "CONFIG SET backup-retention-seconds 1");
+    command(&t, "CONFIG SET backup-retention-seconds 1 force yes");
     AWAIT(&t, status(&t)->fulls == 1 && object_bucket_stats(t.bucket).objects < objects);
     stop(&t);
 }
