@@ -122,6 +122,11 @@ TEST(harmless_values_that_redis_accepts_cause_only_a_warning)
     assert_non_null(strstr(o->redis.warning, "built in"));
 }
 
+TEST(a_harmless_number_may_be_written_as_config_rewrite_does)
+{
+    (void)accepted("bf-error-rate 0.010000", "redis.conf");
+}
+
 TEST(one_word_may_hold_a_flag_and_its_arguments)
 {
     const struct server_options *o = accepted("", "--data d --save\t60\t1 --requirepass\t'a=\tb'");

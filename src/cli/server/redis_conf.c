@@ -143,6 +143,15 @@ static bool has_value(const struct directive *d, const char *value)
     return d->value && value && strcasecmp(d->value, value) == 0;
 }
 
+/* CONFIG REWRITE writes 0.01 as 0.010000. */
+static bool has_number(const struct directive *d, const char *number)
+{
+    char *given_end, *wanted_end;
+    if (!d->value || !number || !*d->value || !*number) return false;
+    return strtod(d->value, &given_end) == strtod(number, &wanted_end) && !*given_end &&
+           !*wanted_end;
+}
+
 static void put(struct buf *list, const char *name, const char *value)
 {
     SCOPED_BUF one = {0};
@@ -375,7 +384,7 @@ int redis_conf_apply(void *redis_conf, const struct directive *d)
     if (loads_built_in_module(d)) return load_built_in_module(r, d);
     for (const struct refusal *f = refusals; f < refusals + sizeof refusals / sizeof *f; f++) {
         if (!is(d, f->name)) continue;
-        if (has_value(d, f->harmless)) return EXIT_DONE;
+        if (has_value(d, f->harmless) || has_number(d, f->harmless)) return EXIT_DONE;
         return cli_usage(r->command, "%s is not supported: %s", d->label, f->why);
     }
     if (setting_find(bytes_str(d->name), &key)) return apply_setting(r, d, &key);
