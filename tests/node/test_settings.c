@@ -161,6 +161,49 @@ TEST(the_cluster_overrides_a_startup_value_until_the_setting_is_reset)
     buf_deinit(&startup);
 }
 
+/* Restarts a single node with these values in its file. nullptr omits a line. */
+static void restart_with_limit(struct cluster *c, struct buf *file, const char *limit,
+                               const char *policy)
+{
+    if (c->member[0].node) cluster_kill(c, 0);
+    buf_clear(file);
+    if (limit) parameters_append(file, BYTES("maxmemory"), bytes_str(limit));
+    if (policy) parameters_append(file, BYTES("maxmemory-policy"), bytes_str(policy));
+    c->member[0].config.startup_settings = buf_bytes(file);
+    cluster_start(c, 0);
+    cluster_settle(c);
+    cluster_run(c, 3000);
+}
+
+TEST(an_edited_limit_brings_the_policy_of_its_file)
+{
+    struct cluster c;
+    SCOPED_BUF file = {};
+    cluster_prepare(&c, 1, 1, 1);
+    restart_with_limit(&c, &file, "5000000", "allkeys-lru");
+    /* This is also the state after an upgrade. */
+    client_check(client_open(&c, 0), "CONFIG RESET maxmemory maxmemory-policy", OK);
+    restart_with_limit(&c, &file, "5000000", "allkeys-lru");
+    expect_at(&c, 0, "maxmemory-policy", "noeviction");
+    restart_with_limit(&c, &file, "6000000", "allkeys-lru");
+    expect_at(&c, 0, "maxmemory", "6000000");
+    expect_at(&c, 0, "maxmemory-policy", "allkeys-lru");
+    cluster_deinit(&c);
+}
+
+TEST(a_value_from_config_set_outlasts_an_equal_line_of_a_file)
+{
+    struct cluster c;
+    SCOPED_BUF file = {};
+    cluster_prepare(&c, 1, 1, 1);
+    restart_with_limit(&c, &file, "5000000", "allkeys-lru");
+    client_check(client_open(&c, 0), "CONFIG SET maxmemory 5000000", OK);
+    restart_with_limit(&c, &file, nullptr, nullptr);
+    expect_at(&c, 0, "maxmemory", "5000000");
+    expect_at(&c, 0, "maxmemory-policy", "noeviction");
+    cluster_deinit(&c);
+}
+
 TEST(a_refused_argument_changes_nothing_and_accepted_ones_change_together)
 {
     static const char *const wrong[][2] = {

@@ -1,5 +1,6 @@
 /* ACL users and their permissions, on a cluster. tests/real/users.py covers every command. */
 #include "cluster.h"
+#include "base/array.h"
 #include "node/core/core.h"
 #include "ring/parameters.h"
 
@@ -316,6 +317,54 @@ TEST(an_edit_that_may_be_outdated_gives_no_access_back)
     expect_prefix(client_open(&c, 1), "ACL DRYRUN b GET k", "$");
     expect_login(&c, 1, "c 1", false);
     expect_login(&c, 1, "d 1", false);
+    cluster_deinit(&c);
+}
+
+TEST(an_edit_takes_rights_from_a_user_that_a_command_has_changed)
+{
+    static const char *const cases[][4] = {
+        /* before, command, after, result */
+        {"~* +get", "+set", "~a* +get", "~a* resetchannels -@all +get +set"},
+        {"~a ~b", "~c", "%R~a", "%R~a ~c resetchannels -@all"},
+        {"~a ~b", "resetkeys ~a", "~a ~c +get", "~a resetchannels -@all"},
+        {"~a", "~c", "~*", "~a ~c resetchannels -@all"},
+        {"&*", "~c", "&a", "~c resetchannels &a -@all"},
+        {"+@all", "-get", "+@all -keys -config|set", "resetchannels +@all -get -*"},
+        {"+fcall", "+get", "+fcall|f", "resetchannels -@all*+fcall|f"},
+        {"+fcall|f +fcall|g", "+fcall|h", "+fcall|g", "resetchannels -@all*+fcall|g +fcall|h"},
+        {"(~a +get)", "\"(~b +get)\"", "", "resetchannels -@all (~b resetchannels -@all +get)"},
+        {"+@all", "~a", "+get", "~a resetchannels +@all -*"},
+        {"", "db=1,2", "db=2,3", "resetchannels db=2 -@all"},
+        {"maxops=9", "maxclients=1", "maxops=5 maxclients=2 audit=all",
+         "audit=all maxclients=1 maxops=5 resetchannels -@all"}};
+    SCOPED_BUF before = {}, after = {}, text = {};
+    struct cluster c;
+    for (size_t i = 0; i < COUNT_OF(cases); i++) {
+        buf_printf(&before, "user u%zu on %s\n", i, cases[i][0]);
+        buf_printf(&after, "user u%zu on %s\n", i, cases[i][2]);
+    }
+    buf_u8(&before, 0), buf_u8(&after, 0);
+    prepare_with_file(&c, 3, (const char *)before.data);
+    struct client *k = client_open(&c, 1);
+    for (size_t i = 0; i < COUNT_OF(cases); i++)
+        client_sendf(k, "ACL SETUSER u%zu %s", i, cases[i][1]), client_expect(k, OK);
+    restart_with_users(&c, (const char *)after.data);
+    client_sendf(k, "ACL LIST");
+    struct bytes list = client_reply(k, &text);
+    for (size_t i = 0; i < COUNT_OF(cases); i++) {
+        SCOPED_BUF wanted = {};
+        buf_printf(&wanted, "*user u%zu on %s\r*", i, cases[i][3]);
+        if (!bytes_glob(buf_bytes(&wanted), list, false))
+            fail_msg("case %zu: %.*s", i, (int)list.size, list.data);
+    }
+    expect_prefix(k, "ACL DRYRUN u5 CONFIG SET hz 1", "$");
+    expect_prefix(k, "ACL DRYRUN u5 CONFIG GET hz", OK);
+    expect_prefix(k, "ACL DRYRUN u5 KEYS a", "$");
+    expect_prefix(k, "ACL DRYRUN u9 GET a", OK);
+    expect_prefix(k, "ACL DRYRUN u9 DEL a", "$");
+    expect_prefix(k, "ACL DRYRUN u6 FCALL g 0", "$");
+    expect_prefix(k, "ACL DRYRUN u7 FCALL f 0", "$");
+    expect_prefix(k, "ACL DRYRUN u7 FCALL h 0", OK);
     cluster_deinit(&c);
 }
 

@@ -108,7 +108,7 @@ def hosts_with_a_password_and_no_secret_accept_only_their_own_system_user(env):
 
 @scenario(backends=("epoll",), tag="ci")
 def a_restart_does_not_take_acl_save_for_an_edit(env):
-    for cores, password in (1, "second"), (2, "first"):
+    for cores, password in (1, "second"), (2, "second"):
         port, users = free_ports(8), pathlib.Path(env.dir, f"users{cores}")
         users.write_text("user app on >old\n")
         args = [env.synod, "server", "--data", f"{users}.data", "--port", port, "--memory", "512mb", "--wal-segment-size", "8mb", "--cores", cores, "--aclfile", users]
@@ -126,6 +126,14 @@ def a_restart_does_not_take_acl_save_for_an_edit(env):
         until(30, "requirepass applies", lambda n=n, password=password: n.do("AUTH", password) == b"OK")
         time.sleep(3)  # an edit would now have been applied
         expect(n.do("AUTH", "app", "new") == b"OK" and n.do("AUTH", "gone", "saved") != b"OK", n.log_text())
+        expect(n.do("AUTH", password) == b"OK" and n.do("AUTH", "first") != b"OK", n.log_text())
+        with n.conn() as k:
+            expect(k.pipeline([("AUTH", password), ("CONFIG", "SET", "agreed-change", "requirepass")]) == [b"OK", b"OK"])
+        n.signal(signal.SIGTERM)
+        n.ended(30)
+        n = env.spawn(f"without{cores}", args, port)
+        until(30, "the saved password replaces the option", lambda n=n: n.do("AUTH", "first") == b"OK")
+        expect(str(n.do("GET", "a")).startswith("NOAUTH"))
 
 
 @scenario(backends=("epoll",), tag="ci")

@@ -23,11 +23,13 @@ struct file_edits {
     struct file_contents recorded, present;
     uint32_t deletions;     /* for struct users_edit; a part of the record */
     bool has_cluster_users; /* this process has had a row of the map, not only its own */
-    struct buf users_text;  /* from which present.users was parsed */
+    struct buf file_text;   /* of the ACL file at the start */
+    struct buf users_text;  /* the same after without_option */
     struct buf loaded_text; /* of file_edits_note_load */
     bool has_users_file, has_record, awaits_load;
     bool users_are_pending, settings_are_pending;
     uint64_t users_epoch; /* of the map with the pending edit; 0: not accepted yet */
+    uint64_t start_epoch; /* of group 0's map after this node's start; 0: not known yet */
     bool is_sending, has_warned, has_checked_settings;
     uint64_t retry_at;
 };
@@ -48,6 +50,52 @@ static void load_onto(struct bytes row, struct bytes text, struct buf *out)
     users_release(all);
 }
 
+/* Returns the passwords that the file's comment attributes to requirepass, or empty bytes. */
+static struct bytes saved_option(struct bytes text)
+{
+    while (text.size) {
+        struct bytes line = bytes_cut(&text, "\n"), word;
+        if (user_next_word(&line, &word) && bytes_equal(word, BYTES(FILE_EDITS_OPTION_COMMENT)))
+            return line;
+    }
+    return (struct bytes){};
+}
+
+static bool has_word(struct bytes text, struct bytes wanted)
+{
+    for (struct bytes word; user_next_word(&text, &word);)
+        if (bytes_equal(word, wanted)) return true;
+    return false;
+}
+
+/* ACL SAVE writes the node's requirepass into the file. While the node has that option, such a
+ * password is no part of an edit, because in the cluster map it would override a new option. */
+static void without_option(const struct node *n, struct bytes text, struct buf *out)
+{
+    struct users *recorded = users_decode(buf_bytes(&n->access.edits->recorded.users));
+    bool follows_option = n->access.password.size && recorded->user[0]->nopass;
+    struct bytes saved = follows_option ? saved_option(text) : BYTES("");
+    users_release(recorded);
+    buf_clear(out);
+    while (text.size) {
+        struct bytes line = bytes_cut(&text, "\n"), word;
+        bool is_default = false;
+        for (size_t i = 0; user_next_word(&line, &word); i++) {
+            is_default |= i == 1 && bytes_equal(word, BYTES("default"));
+            buf_append_bytes(out, is_default && has_word(saved, word) ? BYTES("nopass") : word);
+            buf_u8(out, ' ');
+        }
+        buf_u8(out, '\n');
+    }
+}
+
+static void set_present_users(struct node *n, struct bytes text)
+{
+    struct file_edits *e = n->access.edits;
+    without_option(n, text, &e->users_text);
+    load_onto(BYTES(""), buf_bytes(&e->users_text), &e->present.users);
+}
+
 void file_edits_init(struct node *n, const struct bytes *users)
 {
     struct file_edits *e = n->access.edits = mem_zalloc(sizeof *e);
@@ -58,8 +106,8 @@ void file_edits_init(struct node *n, const struct bytes *users)
             parameters_append(&e->present.settings, p.name, p.value);
     e->has_users_file = users;
     if (users) {
-        replace(&e->users_text, *users);
-        load_onto(BYTES(""), *users, &e->present.users);
+        replace(&e->file_text, *users);
+        set_present_users(n, *users);
     }
     replace(&e->recorded.users, buf_bytes(&e->present.users));
     replace(&e->recorded.settings, buf_bytes(&e->present.settings));
@@ -96,7 +144,8 @@ void file_edits_free(struct node *n)
     struct file_edits *e = n->access.edits;
     if (!e) return;
     struct buf *all[] = {&e->recorded.users,   &e->recorded.settings, &e->present.users,
-                         &e->present.settings, &e->users_text,        &e->loaded_text};
+                         &e->present.settings, &e->users_text,        &e->loaded_text,
+                         &e->file_text};
     for (size_t i = 0; i < COUNT_OF(all); i++) buf_deinit(all[i]);
     mem_free(e);
     n->access.edits = nullptr;
@@ -127,6 +176,7 @@ void file_edits_load_record(struct node *n, struct reader *in)
     replace(&e->recorded.settings, settings);
     e->deletions = deletions;
     e->has_record = true;
+    if (e->has_users_file) set_present_users(n, buf_bytes(&e->file_text));
     e->users_are_pending = e->has_users_file && !bytes_equal(users, buf_bytes(&e->present.users));
 }
 
@@ -158,7 +208,7 @@ static void record_load_if_done(struct node *n, struct bytes row, const struct u
     load_onto(row, buf_bytes(&e->loaded_text), &loaded);
     if (!bytes_equal(buf_bytes(&loaded), row)) return;
     e->awaits_load = false;
-    load_onto(BYTES(""), buf_bytes(&e->loaded_text), &e->present.users);
+    set_present_users(n, buf_bytes(&e->loaded_text));
     record_users(n, cluster);
 }
 
@@ -190,7 +240,7 @@ void file_edits_note_save(struct node *n, struct bytes text)
 {
     struct file_edits *e = n->access.edits;
     e->awaits_load = false;
-    load_onto(BYTES(""), text, &e->present.users);
+    set_present_users(n, text);
     if (!e->users_are_pending) record_users(n, n->access.users);
 }
 
@@ -342,13 +392,13 @@ static void send_settings(struct node *n)
     struct bytes before = buf_bytes(&e->recorded.settings), after = buf_bytes(&e->present.settings),
                  cluster = buf_bytes(&n->cluster.settings->cluster), value;
     struct parameter p;
-    for (struct reader r = reader_of(after); parameters_next(&r, &p);)
-        if (!has_entry(before, p) && (!parameters_find(cluster, p.name, &value) ||
-                                      has_entry(before, (struct parameter){p.name, value})))
-            parameters_append(&set, p.name, p.value);
-    for (struct reader r = reader_of(before); parameters_next(&r, &p);)
-        if (!parameters_find(after, p.name, &value) && has_entry(cluster, p))
-            parameters_append(&removed, p.name, BYTES(""));
+    if (!e->start_epoch) return send_epoch_request(n);
+    list_new_settings(before, after, cluster, &set);
+    for (struct reader r = reader_of(before); parameters_next(&r, &p);) {
+        if (parameters_find(after, p.name, &value) || !is_from_file(cluster, p)) continue;
+        parameters_append(&removed, p.name, BYTES(""));
+        file_edits_put_origin(&removed, p);
+    }
     if (!set.size && !removed.size) return record_settings(n);
     e->is_sending = true;
     router_send_args(n, 0, "synod|map",
@@ -394,7 +444,7 @@ void file_edits_tick(struct node *n)
     struct file_edits *e = n->access.edits;
     if (has_arrived(n)) refresh_users(n);
     if (must_send_users(n) || e->settings_are_pending) {
-        if (!node_due(n, e->retry_at)) return;
+        if (n->ring.epoch < e->start_epoch || !node_due(n, e->retry_at)) return;
         e->retry_at = n->now + RETRY_NS;
         must_send_users(n) ? send_users(n) : send_settings(n);
     } else if (!e->has_checked_settings) {

@@ -13,7 +13,10 @@
 #ifndef SYNOD_NODE_CLUSTER_FILE_EDITS_H
 #define SYNOD_NODE_CLUSTER_FILE_EDITS_H
 
-#include "base/buf.h"
+#include "ring/parameters.h"
+
+/* ACL SAVE ends the file with this and the hashes of `default`, if those are from requirepass. */
+#define FILE_EDITS_OPTION_COMMENT "#from-requirepass"
 
 struct node;
 struct users;

@@ -143,6 +143,14 @@ static int write_file(struct node *n, struct buf *text)
         put_line(all->user[i], text);
         buf_u8(text, '\n');
     }
+    struct users *stored = users_decode(buf_bytes(&n->access.row));
+    if (stored->user[0]->nopass && n->access.password.size) {
+        buf_printf(text, FILE_EDITS_OPTION_COMMENT);
+        for (size_t at = 0; at < all->user[0]->hashes.size; at += USER_HASH_SIZE)
+            buf_printf(text, " #%.*s", USER_HASH_SIZE, all->user[0]->hashes.data + at);
+        buf_u8(text, '\n');
+    }
+    users_release(stored);
     return n->config.callbacks.users_file(n->config.callbacks.ctx, true, text);
 }
 

@@ -16,6 +16,7 @@
 #include "base/mem.h"
 #include "base/quantity.h"
 #include "node/cluster/zones.h"
+#include "node/cluster/file_edits.h"
 #include "node/core/settings.h"
 #include "redis/command/notify.h"
 #include "ring/layout.h"
@@ -367,6 +368,7 @@ static void local_config_get(struct local_context *l)
 struct change {
     struct buf names;              /* a list (ring/parameters.h) of all parameters so far */
     struct buf settings;           /* a list of the cluster-wide settings */
+    struct buf origins;            /* a list of the entries to remove (file_edits_put_origin) */
     const struct bytes *shortened; /* the name of a retention that gets shorter, or NULL */
     bool is_forced;
     const struct bytes *password; /* the value of requirepass, or NULL */
@@ -496,6 +498,8 @@ static bool add_setting(struct node *n, struct change *c, const struct setting_k
         return false;
     }
     if (shortens_retention(n, key, value)) c->shortened = pair;
+    if (key->row->cluster_only)
+        file_edits_put_origin(&c->origins, (struct parameter){bytes_str(key->name), BYTES("")});
     return note_name(c, key->name) && setting_append(key, value, &c->settings, &c->why);
 }
 
@@ -588,7 +592,7 @@ static void change_cluster(struct local_context *l, const struct change *c)
         return cluster_config_send_plain(
             l, c->command, (struct bytes[]){buf_bytes(&c->words[0]), buf_bytes(&c->words[1])}, 2);
     if (c->password) acl_put_password_rules(*c->password, &rules);
-    struct bytes words[] = {BYTES("config"), buf_bytes(&c->settings), BYTES(""),
+    struct bytes words[] = {BYTES("config"), buf_bytes(&c->settings), buf_bytes(&c->origins),
                             acl_first_row(l->n), buf_bytes(&rules)};
     cluster_config_change(l, words, c->password ? 5 : 3);
 }
@@ -622,6 +626,7 @@ void local_config_set(struct local_context *l)
         change_cluster(l, &c);
     buf_deinit(&c.names);
     buf_deinit(&c.settings);
+    buf_deinit(&c.origins);
     buf_deinit(&c.why);
     buf_deinit(&c.words[0]), buf_deinit(&c.words[1]);
 }

@@ -1,5 +1,6 @@
 #include "redis/acl/users.h"
 #include "base/mem.h"
+#include "redis/acl/revoke.h"
 #include "redis/internal/cluster_map_rows.h"
 #include "redis/command/follow.h"
 
@@ -229,6 +230,7 @@ static bool edit_user(struct users *all, const struct user *before, const struct
         if (!set_user(all, name, BYTES("reset"), error)) return false;
     } else if (u && before) {
         put_revocations(u, before, after, &rules);
+        revoke_put_rights(u, before, after, &rules);
     }
     return !rules.size || set_user(all, name, buf_bytes(&rules), error);
 }

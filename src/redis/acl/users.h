@@ -65,8 +65,9 @@ struct users_edit {
  * do the passwords, and `on` or `off`, of a user whose line changes in other ways.
  *
  * Unless is_only_file is set, the edit may be older than other changes. From a user that no longer
- * matches its former line, it then only takes away the logins that it removes. It creates no user
- * if one has been deleted since, because that may be the same. Fails like users_load. */
+ * matches its former line, it then only takes away the logins and rights that it removes. It
+ * creates no user if one has been deleted since, because that may be the same. Fails like
+ * users_load. */
 bool users_apply_edit(struct users *all, const struct users_edit *edit, struct buf *error);
 /* Returns true if both users exist and have the same rules. */
 bool users_have_same_rules(const struct user *a, const struct user *b);
