@@ -73,8 +73,9 @@ static int64_t check_post(struct node *n, struct io_conn *conn, const struct htt
         return reject(conn, "404 Not Found", "there is no such endpoint");
     if (!bytes_equal(r->method, BYTES("POST")))
         return reject(conn, "405 Method Not Allowed\r\nAllow: POST", "use POST");
-    if (auth_protected_mode_rejects(n, conn))
-        return reject(conn, FORBIDDEN, auth_connection_error(n, conn));
+    /* A proxy on this machine would otherwise make every browser a local client. */
+    const char *denial = auth_connection_error(n, http_is_remote(r) ? &(struct io_conn){} : conn);
+    if (denial) return reject(conn, FORBIDDEN, denial);
     if (!bytes_starts_with(r->content_type, "application/json"))
         return reject(conn, "415 Unsupported Media Type", "send Content-Type: application/json");
     if (r->transfer_encoding.data || !bytes_to_i64(r->content_length, &size) || size < 0)

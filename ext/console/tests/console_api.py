@@ -69,7 +69,8 @@ def other_sites_cannot_use_the_console(env):
     for method in ("GET", "OPTIONS"):
         expect(b.request(method, "/api/commands", {"commands": [write]})[0] == 405)
     expect(c.nodes[0].do("EXISTS", "k") == 0)
-    expect(b.status_of(write, Host="Proxy.example:8443", Origin="https://Proxy.example:8443") == 200)
+    proxied = [{"Host": "Proxy.example:8443", "Origin": "https://Proxy.example:8443"}, {"X_Forwarded_For": "192.0.2.1"}]
+    expect([b.status_of(write, **fields) for fields in proxied] == [403, 403], "protected mode admits a proxy")
     expect([b.request("GET", path, Host="other.example")[0] for path in ("/", "/healthz", "/metrics")] == [403, 200, 200])
     status, fields, _ = b.request("GET", "/")
     expect(status == 200 and "default-src 'self'" in fields["Content-Security-Policy"])
@@ -80,6 +81,8 @@ def other_sites_cannot_use_the_console(env):
             expect(web.rest().split()[1] == status, request)
     token = b.token
     expect(b.request("POST", "/api/logout", {})[0] == 200 and b.status_of(write, Authorization=f"Bearer {token}") == 401)
+    expect(c.nodes[0].do("CONFIG", "SET", "requirepass", "sesame") == b"OK" and b.login(password="sesame") == 200)
+    expect([b.status_of(write, **fields) for fields in proxied] == [200, 200])
 
 
 @scenario(backends=ONCE)

@@ -46,6 +46,8 @@ static bool parse_field(struct bytes line, struct http_request *r)
     struct bytes name = take_until(&line, ":"), *field = field_named(r, name);
     if (!name.size || trimmed(name).size != name.size || (field && field->data)) return false;
     if (field) *field = trimmed(line);
+    r->is_forwarded |= bytes_glob(BYTES("*forwarded*"), name, true) ||
+                       bytes_equal_nocase(name, "x-real-ip") || bytes_equal_nocase(name, "via");
     return true;
 }
 
@@ -67,6 +69,15 @@ static bool consists_of(struct bytes b, const char *characters)
     for (size_t i = 0; i < b.size; i++)
         if (!b.data[i] || !strchr(characters, b.data[i])) return false;
     return b.size > 0;
+}
+
+bool http_is_remote(const struct http_request *r)
+{
+    struct bytes rest = r->host, name = take_until(&rest, ":");
+    bool is_loopback = bytes_equal_nocase(name, "localhost") ||
+                       bytes_starts_with(r->host, "[::1]") ||
+                       (bytes_starts_with(name, "127.") && consists_of(name, "0123456789."));
+    return r->is_forwarded || !is_loopback;
 }
 
 bool http_path_is(const struct http_request *r, const char *path)

@@ -12,12 +12,15 @@
 struct http_request {
     struct bytes method, path; /* the path lacks the query */
     struct bytes host, origin, authorization, content_type, content_length, transfer_encoding;
+    bool is_forwarded; /* it has a field that proxies add */
 };
 
 /* Parses `head`, which ends with the empty line. Returns false if it is malformed or repeats one of
  * the fields above. */
 bool http_request_parse(struct bytes head, struct http_request *r);
 bool http_path_is(const struct http_request *r, const char *path);
+/* Returns true if the request has passed a proxy, or its Host is no loopback address. */
+[[nodiscard]] bool http_is_remote(const struct http_request *r);
 /* Returns what follows `scheme` in the Authorization field. The result has a NULL `data` if the
  * field is absent or has another scheme. */
 struct bytes http_credentials(const struct http_request *r, const char *scheme);
