@@ -12,6 +12,7 @@
 #include "ext/transfer/migrate/key_copy.h"
 #include "ext/transfer/migrate/migration.h"
 #include "ext/transfer/migrate/mirror.h"
+#include "ext/transfer/migrate/verify.h"
 
 #include <stdio.h>
 
@@ -305,6 +306,17 @@ static bool prepare(struct promotion *p)
            (sides_check_maxmemory(s) || forced(p, "synod evicts keys or rejects writes"));
 }
 
+/* Notifications can miss a change, so a copy by SCAN is compared with the source. That may take
+ * long, and the preparation is therefore repeated. */
+static bool check_scanned_copy(struct promotion *p, const char *at)
+{
+    if (p->force || !sides_is_scanning(p->sides)) return true;
+    if (migrate_verify(p->sides->source, at, p->timeout_ms, false) != EXIT_FAILED)
+        return prepare(p);
+    return source_fail(p->sides->error, "the copy has failed the comparison with the source; run "
+                                        "--verify --repair, or skip the comparison with --force");
+}
+
 static bool stop_source(struct promotion *p)
 {
     struct sides *s = p->sides;
@@ -378,10 +390,10 @@ static int give_up(struct promotion *p)
     return cli_fail("cannot promote: %s", cause);
 }
 
-static int promote(struct promotion *p)
+static int promote(struct promotion *p, const char *at)
 {
     struct sides *s = p->sides;
-    if (!prepare(p)) return cli_fail("cannot promote: %s", s->error);
+    if (!prepare(p) || !check_scanned_copy(p, at)) return cli_fail("cannot promote: %s", s->error);
 
     /* A signal now makes the waits fail, so that the source is reopened. */
     sides_block_signals();
@@ -412,7 +424,7 @@ int migrate_promote(const struct source *source, const char *at, uint32_t timeou
         status = cli_fail("cannot promote: no migration is running, because synod was promoted "
                           "before and has seen a --switch-back");
     else if (sides_is_following(p.sides))
-        status = promote(&p);
+        status = promote(&p, at);
     else if (!check_complete(p.sides))
         status = cli_fail("cannot promote: synod has no complete copy of a source; run synod "
                           "migrate first");

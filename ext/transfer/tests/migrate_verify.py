@@ -449,6 +449,19 @@ def a_source_without_config(env):
     expect(cluster.any().do("KEYS", "*") == [b"a"] == source.do("KEYS", "*") and is_paused(source))
 
 
+@scenario(limit=300)
+def a_change_that_the_fallback_has_missed_stops_the_promotion(env):
+    cluster, source = synod(env), Server(env, REDIS_7, "user mover on >p ~* &* +@all -config", "notify-keyspace-events EA")
+    m = following(env, cluster, f"redis://mover:p@{source.host}:{source.port}", "--scan")
+    with source.conn() as c:
+        do_all(c, "MULTI; CONFIG SET notify-keyspace-events K; SET missed 1; CONFIG SET notify-keyspace-events EA; EXEC")
+    tool(m, "--promote", status=1, has=["missed", "--verify --repair"])
+    expect(source.do("SET", "later", 1) == b"OK")
+    tool(m, "--verify", "--repair")
+    tool(m, "--promote")
+    expect(cluster.any().do("EXISTS", "missed", "later") == 2)
+
+
 # ---- URLs and credentials ----
 
 @scenario(limit=300)
