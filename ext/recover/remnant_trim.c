@@ -102,12 +102,13 @@ static enum value_fate judge_value(struct work *w, struct bytes key, struct byte
 {
     enum value_verdict verdict = value_check(w->trim->engine, key, value);
     bool is_valid = verdict == VALUE_VALID;
+    bool is_collection = o->maps && !object_type_is_extension(o->type);
     if (verdict == VALUE_UNREADABLE) w->failed = -EIO;
-    if (is_valid && (!o->objid || o->maps)) return FATE_KEPT;
-    if (!is_valid && (!o->maps || value_check(nullptr, key, value) != VALUE_VALID))
+    if (is_valid && (!o->objid || is_collection)) return FATE_KEPT;
+    if (!is_valid && (!is_collection || value_check(nullptr, key, value) != VALUE_VALID))
         return FATE_DELETED;
     struct value_rescue rescue = {fetch_element, w, .view = &w->view};
-    w->may_be_sparse = !o->maps;
+    w->may_be_sparse = !is_collection;
     enum value_fate fate = value_rescue(&rescue, o);
     if (rescue.has_failed || w->view.missed) w->failed = -EIO;
     if (rescue.loses_groups) note_loss(w, key, "the consumer groups of ");

@@ -115,7 +115,7 @@ class Subject:
                 ("function", ("FUNCTION", "LOAD", LIBRARY), ("FCALL_RO", "f", 0)),
                 ("script", ("PING",), ("EVALSHA", sha, 0)),
                 ("user", ("ACL", "SETUSER", "u", "on"), ("ACL", "USERS")),
-                ("index", ("FT.CREATE", "i", "PREFIX", 1, "{app}doc", "SCHEMA", "t", "TAG"), ("FT.SEARCH", "i", "@t:{x}", "NOCONTENT")),
+                ("index", ("FT.CREATE", "i", "PREFIX", 1, "{app}doc", "SCHEMA", "t", "TAG"), ("FT.SEARCH", "i", "@t:{x}")),
                 ("token", token, token)):
             replies = self.cluster.execute(*write), self.cluster.execute(*read)
             expect(all(r and not isinstance(r, Err) for r in replies), name, replies)

@@ -331,17 +331,18 @@ TEST(survivors_that_meet_every_quorum_need_no_cut)
     assert_true(o.is_possible && o.limit == RECOVERY_UNLIMITED && o.steps_kept == 40);
 }
 
-/* The other groups have had no entry since their elections, which precede the first map. */
-TEST(no_plan_ends_before_the_first_cluster_map, CI)
+TEST(no_plan_ends_before_the_first_cluster_map)
 {
-    for (uint64_t seed = 0; seed < 4; seed++) {
-        struct bank *b = bank_open(seed, 3, 4, false, 1u << 20);
-        b->wants_one_time = true;
-        client_check(client_open(&b->c, 0), "SET {b} 1", "+OK\r\n");
-        cluster_run(&b->c, 50);
-        destroy(b, 1);
-        assert_int_equal(recover(b).limit, RECOVERY_UNPROVEN);
-    }
+    struct bank *b = bank_open(1, 3, 2, false, 1u << 20);
+    b->wants_one_time = true;
+    client_check(client_open(&b->c, 0), "SET {b} 1", "+OK\r\n");
+    cluster_run(&b->c, 50);
+    destroy(b, 1);
+    struct survivor_replica *r = b->survivor[0]->replica;
+    r[0].log[0].ts = r[0].log[1].ts - 1; /* the entry with the map */
+    r[1].idle_until_ts = archive_ts_of_ms(1);
+    struct audited o = recover(b);
+    assert_true(!o.is_possible && o.limit == RECOVERY_UNPROVEN);
 }
 
 /* Node 0 keeps writes under high ballots, which node 1 forgets and node 2 never gets. */
