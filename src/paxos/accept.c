@@ -251,7 +251,7 @@ static uint64_t own_match(const struct paxos *px)
 static void barrier_reached(struct step_ctx *t)
 {
     struct paxos *px = t->px;
-    if (log_window_entry(px, px->barrier)->origin != px->ballot) {
+    if (log_window_entry(px, px->barrier)->origin != px->ballot && !MUTANT(adopted_barrier)) {
         barrier_place(t);
         px->streamed = px->last;
         return stream_all(t);

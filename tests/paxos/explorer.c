@@ -26,7 +26,8 @@
  *   (P7).
  * - Promises survive restarts (P2).
  * - PROMISE, ACCEPTED and PREPARE are sent only after all earlier appends are on disk (P2).
- * - A serving leader has all chosen entries (P5).
+ * - A serving leader has all chosen entries (P5), and no other entry of a predecessor can still
+ *   become valid (P7).
  * - No leader chooses an entry while another leader's lease is valid (P8).
  * - A leader that answers a read has every entry that was chosen when the read began, and no newer
  *   leader had served by then (P24). Without --leases, no grant delays an election, so this does
@@ -414,6 +415,19 @@ static void check_complete(const struct xreplica *r)
                 violate("a leader is serving although it lacks an entry chosen at a lower ballot");
 }
 
+/* A later leader could adopt such an entry, although this one answers reads without it. */
+static void check_no_valid_leftover(const struct xreplica *leader)
+{
+    struct paxos_id last = leader->px.last_valid;
+    for (const struct xreplica *r = w->r; r < w->r + N && !bound.impatient; r++)
+        for (uint64_t p = leader->px.chosen + 1; p < POSITIONS; p++) {
+            const struct paxos_entry *e = &r->disk_entry[p];
+            if (e->position == p && e->kind == PAXOS_DATA && e->origin < leader->px.ballot &&
+                e->base.position == last.position && e->base.origin == last.origin)
+                violate("a leader is serving although a predecessor's entry can still take effect");
+        }
+}
+
 /* The read number `w->reads` is answered with the leader's state at `position`. */
 static void answer_read(const struct xreplica *r, uint64_t position)
 {
@@ -449,6 +463,7 @@ static void on_effect(void *ctx, const struct paxos_effect *fx)
     case PAXOS_FX_SERVE_FETCH: on_serve_fetch(r, fx); break;
     case PAXOS_FX_SERVING:
         check_complete(r);
+        check_no_valid_leftover(r);
         w->served = u64_max(w->served, r->px.ballot);
         break;
     case PAXOS_FX_READ_READY:

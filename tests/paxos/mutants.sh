@@ -24,6 +24,7 @@ expect_detected forget_promise "$explorer" $search
 expect_detected gap_accept "$explorer" $search
 expect_detected noop_over_accepted "$explorer" $search
 expect_detected serve_before_barrier "$explorer" $search
+expect_detected adopted_barrier "$explorer" $search
 expect_detected own_vote_early "$explorer" $search
 expect_detected lowest_ballot_wins "$explorer" $wide
 expect_detected accept_below_promise "$explorer" $search
