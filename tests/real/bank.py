@@ -57,8 +57,8 @@ class Bank(ThreadGroup):
     with the acknowledged transfers.
     """
 
-    def __init__(self, c, nodes=None):
-        self.c, self.nodes = c, nodes or c.nodes
+    def __init__(self, c, nodes=None, **client_options):
+        self.c, self.nodes, self.client_options = c, nodes or c.nodes, client_options
         self.accounts = accounts_of(c, 2)
         # divisible by every distance between two accounts
         self.step = math.lcm(*range(1, len(self.accounts)))
@@ -97,9 +97,8 @@ class Bank(ThreadGroup):
                 time.sleep(0.02)
         return None
 
-    @staticmethod
-    def connect(node):
-        return redis_py(host=node.host, port=node.port, socket_timeout=CLIENT_TIMEOUT, single_connection_client=True)
+    def connect(self, node):
+        return redis_py(host=node.host, port=node.port, socket_timeout=CLIENT_TIMEOUT, single_connection_client=True, **self.client_options)
 
     def repeat(self, rng, do):
         """Calls do(client) repeatedly through random nodes. Yields each outcome: "done", "refused"

@@ -274,7 +274,8 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
     os.mkdir(target)
     fill_database(c.any(), 4), fill_database(c.any(), 6)
     do(c.any(), "CONFIG", "SET", "notify-keyspace-events", "Ex")
-    with Load(c.nodes, pause=0.002) as load:
+    # RESP2, because the previous release hands a RESP3 client off in the middle of BEGIN.
+    with Load(c.nodes, pause=0.002) as load, Bank(c, protocol=2) as bank:
         for c.synod, args in ((env.synod, []), previous_release(env), (env.synod, [])):
             for n in c.nodes:
                 load.wait_progress(1000)
@@ -292,6 +293,7 @@ def a_loaded_cluster_is_upgraded_rolled_back_and_upgraded_permanently(env):
         last_version = version(n, b"cluster_version_max")
         until(10, "the cluster version rises", lambda: all(version(n) == last_version and is_upgraded(n) for n in c.nodes))
     load.check(c.any())
+    bank.audit(bank.connect(n))
     expect(all(isinstance(n.do("CLUSTER", "SLOTS"), list) == shows_slots for n in c.nodes), "the upgrade has changed what cluster clients see")
     expect(c.execute("SETBIT", "old-bits", 2 ** 32 - 1, 1) == 0 and c.execute("BITCOUNT", "old-bits") == 2)
     expect_messages_between_all_nodes(c, "upgraded")
