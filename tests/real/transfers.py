@@ -37,6 +37,20 @@ def transfers_stay_atomic_while_nodes_are_killed_and_paused(env):
           f"{stopped:.2f} s after SIGSTOP", flush=True)
 
 
+@scenario(limit=120, real_timers=True)
+def transfers_stay_atomic_while_stopping_nodes_hand_off_their_clients(env):
+    c = env.cluster(groups=8).up()
+    with Bank(c, protocol=3) as bank:
+        for n in c.nodes * env.scale(2, 8):
+            bank.wait_progress(100)
+            n.process.terminate()
+            expect(n.ended() == 0, n.log_text()[-300:])
+            n.start()
+            c.wait_ready()
+    recovery_seconds(bank, c.nodes)
+    bank.check()
+
+
 @scenario(limit=90, real_timers=True)
 def the_locks_of_a_dead_coordinator_are_released_soon(env):
     """The coordinator leads no group, so no election is needed and clients wait only for its locks.
