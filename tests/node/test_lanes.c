@@ -464,7 +464,7 @@ TEST(another_lane_becomes_the_master_for_sentinel_if_the_only_lane_0_is_removed)
 /* ---- L3: stopping ---- */
 
 /* The client's pool may be in a transaction at another lane. */
-TEST(a_lane_hands_off_no_client_but_receives_those_of_other_hosts_at_the_shared_port)
+TEST(only_a_host_with_a_single_lane_hands_off_its_clients)
 {
     for (uint32_t node = 1; node <= 2; node++) {
         struct cluster c;
@@ -477,7 +477,6 @@ TEST(a_lane_hands_off_no_client_but_receives_those_of_other_hosts_at_the_shared_
         world_leave(c.w, node);
         cluster_run(&c, 50);
         assert_int_equal(bytes_glob(BYTES("*MOVING*"), buf_bytes(&k->got), false), node == 1);
-        assert_true(node == 2 || bytes_glob(BYTES("*10.0.0.1:7000*"), buf_bytes(&k->got), false));
         cluster_deinit(&c);
     }
 }

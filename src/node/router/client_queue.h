@@ -240,7 +240,7 @@ struct client {
 /* Returns the settings under which the client's next command runs. */
 static inline struct caller client_caller(const struct client *c)
 {
-    return (struct caller){c->user_id, c->follow_epoch, c->db, c->version, c->no_touch};
+    return (struct caller){c->user_id, c->follow_epoch, c->db, c->version, c->no_touch, false};
 }
 
 /* ---- client_queue.c ---- */
