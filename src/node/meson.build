@@ -6,7 +6,6 @@ node_sources = files(
   'wire/identity.c',
   'wire/peer_auth.c',
   'wire/refusal.c',
-  'wire/shared_buf.c',
   'wire/wire.c',
   'core/clock.c',
   'core/clock_hold.c',

@@ -13,7 +13,7 @@
 
 #include "base/io.h"
 #include "base/list.h"
-#include "node/wire/shared_buf.h"
+#include "base/shared_buf.h"
 
 #define WIRE_CHUNK_BYTES    (64u << 10) /* larger frames are split into chunks of this size */
 #define CHUNKER_BACKLOG_MAX (IO_OUT_HIGH - 2 * WIRE_CHUNK_BYTES)

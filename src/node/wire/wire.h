@@ -14,7 +14,7 @@
 #include "base/node_set.h"
 #include "node/wire/caller.h"
 #include "node/wire/identity.h"
-#include "node/wire/shared_buf.h"
+#include "base/shared_buf.h"
 #include "node/wire/snap.h"
 #include "paxos/lease.h"
 #include "paxos/paxos.h"

@@ -4,7 +4,7 @@
  * - A configuration entry takes effect if and only if its base is the current configuration.
  * - A state that a replica loads from its store, a snapshot or a split corresponds to the state
  *   that the other replicas had at that position. */
-#include "node/wire/shared_buf.h"
+#include "base/shared_buf.h"
 #include "sim/lanes.h"
 #include "base/array.h"
 #include "sim/checkers/commit_log.h"

@@ -1,4 +1,4 @@
-#include "node/wire/shared_buf.h"
+#include "base/shared_buf.h"
 #include "base/assert.h"
 #include "base/mem.h"
 

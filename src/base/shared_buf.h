@@ -1,8 +1,8 @@
 /* An immutable, reference-counted byte buffer. It lets Paxos, the WAL, peer connections and a
- * received frame share one copy of a log entry's value. Each constructor returns one reference.
- * Threading: event loop only. */
-#ifndef SYNOD_NODE_WIRE_SHARED_BUF_H
-#define SYNOD_NODE_WIRE_SHARED_BUF_H
+ * received frame share one copy of a log entry's value, and subscribers one copy of a message. Each
+ * constructor returns one reference. Threading: event loop only. */
+#ifndef SYNOD_BASE_SHARED_BUF_H
+#define SYNOD_BASE_SHARED_BUF_H
 
 #include "base/buf.h"
 
