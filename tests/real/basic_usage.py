@@ -58,6 +58,7 @@ def io_threads_serve_clients_but_not_peers_and_are_off_on_small_machines(env):
     for n in small, narrow:
         expect(b"\nio_threads:0\r\nio_threads_active:0\r" in n.do("INFO", "server"), f"node {n.number} has I/O threads")
         expect(n.do("CONFIG", "GET", "io-threads") == [b"io-threads", b"1"])
+        expect(b"\njob_tasks_max:1\r" in n.do("INFO", "everything"), f"node {n.number} runs several tasks at once")
     c.down()
 
 

@@ -473,8 +473,8 @@ static uint64_t server_end_iteration(void *ctx, uint64_t now)
 static uint32_t job_slots(const struct server_options *o, uint64_t memory)
 {
     if (memory < NODE_SMALL_BUDGET) return 1;
-    long cpus = sysconf(_SC_NPROCESSORS_ONLN) / o->cores;
-    return cpus <= 2 ? 1 : cpus > JOB_SLOTS_MAX ? JOB_SLOTS_MAX : (uint32_t)cpus - 1;
+    unsigned cpus = usable_cpus() / o->cores;
+    return cpus <= 2 ? 1 : cpus > JOB_SLOTS_MAX ? JOB_SLOTS_MAX : cpus - 1;
 }
 
 static void seeds_format(const struct server_options *o, char *out, size_t size)
