@@ -111,6 +111,7 @@ void console_batch_free(struct console_batch *b)
     buf_deinit(&b->input);
     buf_deinit(&b->output);
     buf_deinit(&b->conn.out);
+    io_conn_drop_queued(&b->conn);
     mem_free(b);
 }
 
@@ -123,6 +124,7 @@ static struct bytes rest_of(const struct buf *b, size_t at)
 static void take_output(struct console_batch *b)
 {
     int64_t size = 0;
+    io_conn_take_queued(&b->conn, SIZE_MAX);
     if (!b->conn.out.size) return;
     buf_move(&b->output, &b->conn.out);
     buf_clear(&b->conn.out);
@@ -161,7 +163,7 @@ static const char *outcome(struct console_batch *b)
     if (b->output.size > CONSOLE_REPLY_BYTES_MAX)
         return "the replies exceed the console's limit of 4 MiB, so use a Redis client";
     if (b->too_deep) return "a reply is nested too deeply, so use a Redis client";
-    if (b->closed && !b->conn.out.size) return "the node closed the connection";
+    if (b->closed && !io_conn_backlog(&b->conn)) return "the node closed the connection";
     return node_due(b->node, b->deadline) ? "there was no reply within the console's limit of 15 s"
                                           : NULL;
 }

@@ -75,7 +75,7 @@ static void deliver_to(void *ctx, struct topic *t)
         if (pattern) reply_bulk(&out, t->name);
         reply_bulk_str(&out, e->channel);
         reply_bulk(&out, buf_bytes(&payload));
-        subscription_push(s, buf_bytes(&text));
+        subscription_push(s, &(struct push){.head = buf_bytes(&text)});
     }
     buf_deinit(&payload);
     buf_deinit(&text);

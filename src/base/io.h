@@ -21,7 +21,7 @@
 #ifndef SYNOD_BASE_IO_H
 #define SYNOD_BASE_IO_H
 
-#include "base/buf.h"
+#include "base/shared_queue.h"
 
 struct io;
 struct io_conn;
@@ -199,8 +199,11 @@ struct io {
     size_t input_memory; /* Bytes allocated for unconsumed input, over all connections. */
     /* The limit on the bytes of buffered input over all connections. At or above it, the sockets of
      * paused connections (whose input is not being processed) are no longer read. 0 means no
-     * limit. */
+     * limit. The copies that the backend makes of queued output have a limit of the same size. */
     size_t input_memory_max;
+    /* True if the last iteration has left much queued output (io_conn.queue) that the sockets would
+     * have accepted. More of it would only add to the backlog. */
+    bool output_is_behind;
 };
 
 /* The public part of a connection. A backend embeds it as the first member of its own connection
@@ -210,8 +213,10 @@ struct io_conn {
     const struct io_handler *handler;
     void *ctx;
     void *user;
-    struct buf out;          /* bytes to send; the backend removes them */
-    size_t sending;          /* bytes taken from `out` but not yet sent */
+    struct buf out; /* bytes to send; the backend removes them */
+    size_t sending; /* bytes taken from `out` but not yet sent */
+    /* Output that follows `out` and may refer to shared buffers; NULL if there is none. */
+    struct shared_queue *queue;
     size_t in_limit;         /* see io_handler.data; default 64 KiB */
     size_t paused_input_max; /* see io_conn_set_paused_input_max */
     size_t input_bytes;      /* bytes received but not yet consumed */
@@ -221,6 +226,10 @@ struct io_conn {
     bool connected;        /* io_connect has reached the other end; TLS may still delay `opened` */
     const char *cert_user; /* user named by the remote certificate, or NULL */
     bool ended;            /* the remote end has finished sending (io_handler.ended) */
+    /* Set by an owner that may have thousands of connections. At input_memory_max, the backend
+     * reads these in small portions, because the owner may have to leave each portion in the
+     * buffer. */
+    bool is_one_of_many;
     /* Two flags private to the I/O backend: the connection has output queued for sending in this
      * loop iteration; its owner is to be notified (`drained`) once the unsent output falls below
      * IO_OUT_LOW. */
@@ -271,13 +280,29 @@ static inline struct io_conn *io_connect(struct io *io, const char *address,
 static inline struct buf *io_conn_out(struct io_conn *c)
 {
     if (!c->dirty) c->io->ops->conn_dirty(c->io, c);
-    return &c->out;
+    return c->queue ? &c->queue->own : &c->out;
+}
+/* Like io_conn_out, for output that other connections share. */
+[[nodiscard]] struct shared_queue *io_conn_out_queue(struct io_conn *c);
+/* For backends: moves up to `bytes_max` of the queued output, if there is any, to `out`. */
+void io_conn_take_queued(struct io_conn *c, size_t bytes_max);
+/* For backends: discards the queued output, if there is any. */
+void io_conn_drop_queued(struct io_conn *c);
+/* Returns true if the socket has accepted all that it was offered, but more output is queued. */
+static inline bool io_conn_awaits_turn(const struct io_conn *c)
+{
+    return c->queue && !c->out.size && !c->sending;
 }
 /* Returns the number of output bytes that have been appended but not yet sent, which grows if the
  * remote end reads slowly. */
 static inline size_t io_conn_backlog(const struct io_conn *c)
 {
-    return c->out.size + c->sending;
+    return c->out.size + c->sending + (c->queue ? shared_queue_size(c->queue) : 0);
+}
+/* Like io_conn_backlog, but counts only the connection's part of shared output. */
+static inline size_t io_conn_backlog_charge(const struct io_conn *c)
+{
+    return c->out.size + c->sending + (c->queue ? shared_queue_charge(c->queue) : 0);
 }
 /* Requests a call of the connection's `drained` callback when its unsent output falls below the
  * low-water mark IO_OUT_LOW, even if it never exceeded the high-water mark. The output must
@@ -345,13 +370,16 @@ static inline void io_conn_account_input(struct io_conn *c, size_t input_bytes, 
     c->input_memory = memory;
     c->input_bytes = input_bytes;
 }
+static inline bool io_input_is_full(const struct io *io)
+{
+    return io->input_memory_max && io->input_memory >= io->input_memory_max;
+}
 /* For I/O backends: returns true if a connection whose input processing is paused should still be
  * read from its socket, because both its own buffer limit and the limit over all connections allow
  * more. */
 static inline bool io_conn_reads_while_paused(const struct io_conn *c)
 {
-    return c->input_bytes < c->paused_input_max &&
-           (!c->io->input_memory_max || c->io->input_memory < c->io->input_memory_max);
+    return c->input_bytes < c->paused_input_max && !io_input_is_full(c->io);
 }
 
 /* Opens a file in the node's data directory; `name` must not contain '/'. Returns 0 or a negative

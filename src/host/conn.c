@@ -114,6 +114,7 @@ static struct conn *conn_new(struct host *h, enum conn_state state, int fd,
     c->fd = fd;
     c->state = (uint8_t)state;
     list_init(&c->dirty);
+    list_init(&c->turn);
     list_init(&c->ready);
     list_init(&c->state_link);
     list_push(&h->conns, &c->state_link);
@@ -128,6 +129,7 @@ static void conn_kill(struct host *h, struct conn *c)
     conn_set_state(c, CONN_DEAD);
     list_remove(&c->ready);
     list_remove(&c->dirty);
+    list_remove(&c->turn);
     list_remove(&c->state_link);
     list_push(&h->dead, &c->state_link);
     c->place == CONN_ON_LOOP ? h->ops->detach(h, c) : thread_conn_recall(c);
@@ -173,6 +175,8 @@ static void conn_free(struct host *h, struct conn *c)
     conn_account_input(c);
     conn_buf_recycle(h, &c->sending);
     conn_buf_recycle(h, &c->io.out);
+    io_conn_drop_queued(&c->io);
+    conn_queue_release_slice(h, c);
     list_remove(&c->state_link);
     list_remove(&c->dirty);
     list_remove(&c->ready);
@@ -213,6 +217,13 @@ static size_t conn_offer(struct conn *c, struct bytes s)
     return used;
 }
 
+/* A few bytes of the next request would otherwise keep the buffer of a large one. */
+static bool conn_wastes_input_memory(const struct conn *c)
+{
+    return c->io.is_one_of_many && io_input_is_full(c->io.io) &&
+           c->in.capacity > 4 * (c->in.size - c->in_at) + HOST_READ_BYTES_MIN;
+}
+
 static void conn_offer_buffered(struct host *h, struct conn *c)
 {
     size_t left = c->in.size - c->in_at;
@@ -220,6 +231,11 @@ static void conn_offer_buffered(struct host *h, struct conn *c)
     if (c->in_at == c->in.size) {
         c->in_at = 0;
         conn_buf_recycle(h, &c->in);
+    } else if (conn_wastes_input_memory(c)) {
+        struct buf rest = buf_copy(bytes_of(c->in.data + c->in_at, c->in.size - c->in_at));
+        buf_deinit(&c->in);
+        c->in = rest;
+        c->in_at = 0;
     } else if (c->in_at > c->in.size / 2) { /* amortized: each byte moves at most once */
         buf_drop_front(&c->in, c->in_at);
         c->in_at = 0;
@@ -336,6 +352,7 @@ static void conn_flush(struct host *h, struct conn *c)
     if (backlog >= IO_OUT_HIGH) c->io.wants_drained = true;
     if (c->send_busy || c->place == CONN_LEAVING || c->place == CONN_RETURNING) return;
 
+    if (io_conn_awaits_turn(&c->io)) return conn_queue_await_turn(h, c);
     if (backlog == 0) {
         conn_buf_recycle(h, &c->io.out);
         if (c->state == CONN_FLUSHING) conn_flushed(h, c);
@@ -353,13 +370,19 @@ static void conn_flush(struct host *h, struct conn *c)
     c->place == CONN_ON_LOOP ? h->ops->send(h, c) : thread_conn_send(h, c);
 }
 
-void conn_flush_all(struct host *h)
+void conn_flush_dirty(struct host *h)
 {
     for (struct list *link; (link = list_pop(&h->dirty));) {
         struct conn *c = LIST_OF(link, struct conn, dirty);
         c->io.dirty = false;
         conn_flush(h, c);
     }
+}
+
+void conn_flush_all(struct host *h)
+{
+    conn_flush_dirty(h);
+    if (!list_empty(&h->turns) || h->io.output_is_behind) conn_queue_serve_turns(h);
 }
 
 void conn_sent(struct conn *c, size_t size)
@@ -372,6 +395,7 @@ void conn_sent(struct conn *c, size_t size)
         c->sent = 0;
         c->sending.size = 0;
         conn_buf_recycle(h, &c->sending);
+        if (c->slice_bytes) conn_queue_release_slice(h, c);
     }
     if (c->state != CONN_OPEN && c->state != CONN_FLUSHING) return;
 
@@ -390,7 +414,7 @@ void conn_sent(struct conn *c, size_t size)
 void conn_send_last(struct io *io, struct io_conn *ic, struct bytes message)
 {
     struct conn *c = conn_of(ic);
-    if (c->state != CONN_OPEN || c->on_pool_thread || c->io.sending) return;
+    if (c->state != CONN_OPEN || c->on_pool_thread || c->io.sending || c->io.queue) return;
     /* Encryption allocates, so with a damaged heap the process may die without sending. */
     if (c->tls && (c->place == CONN_ON_THREAD || c->place == CONN_RETURNING)) {
         if (c->place == CONN_RETURNING) return;

@@ -207,7 +207,8 @@ static void host_epoll_read(struct host *h, struct conn *c)
 {
     if (!c->readable) return;
     uint8_t *data = h->poller->data;
-    ssize_t n = recv(c->fd, data, sizeof h->poller->data, 0);
+    size_t size = conn_read_bytes(h, c);
+    ssize_t n = recv(c->fd, data, size, 0);
     if (n < 0) {
         c->readable = false;
         if (errno != EAGAIN) conn_read_failed(c, -errno);
@@ -220,7 +221,7 @@ static void host_epoll_read(struct host *h, struct conn *c)
     }
     /* After a short read the socket is empty and the next byte causes a new edge. An end of stream
      * that arrived with these bytes causes no further edge, so keep reading after a hang-up. */
-    c->readable = (size_t)n == sizeof h->poller->data || c->hung_up;
+    c->readable = (size_t)n == size || c->hung_up;
     if (c->readable) conn_make_ready(h, c);
     conn_received(c, data, (size_t)n);
 }

@@ -196,9 +196,9 @@ static int host_start_poller(struct host *h, enum host_backend backend, char *er
 
 static void host_init_lists(struct host *h)
 {
-    struct list *all[] = {&h->conns, &h->closing,    &h->dead,           &h->dirty,
-                          &h->ready, &h->listeners,  &h->dead_listeners, &h->delayed_writes,
-                          &h->files, &h->handshaking};
+    struct list *all[] = {&h->conns, &h->closing,     &h->dead,           &h->dirty,
+                          &h->ready, &h->listeners,   &h->dead_listeners, &h->delayed_writes,
+                          &h->files, &h->handshaking, &h->turns};
     for (size_t i = 0; i < COUNT_OF(all); i++) list_init(all[i]);
 }
 

@@ -4,6 +4,7 @@
  * - host.c runs the event loop and owns the io_ops table.
  * - conn.c manages each connection's input, output and lifetime. It never blocks and makes few
  *   system calls.
+ * - conn_queue.c sends output that many connections share.
  * - A poller waits for events, transfers bytes and reports to conn.c.
  * - thread_conn.c lends connections to I/O threads (io_thread.h), which then replace the poller.
  * - files.c manages the data directory, pool.c the thread pools, fault.c fault injection,
@@ -36,6 +37,7 @@
 #include <sys/socket.h>
 
 #define HOST_READ_BYTES      (64u << 10) /* maximum size of one socket read */
+#define HOST_READ_BYTES_MIN  (2u << 10)  /* see host_read_bytes */
 #define HOST_SPARE_BYTES     (16u << 10) /* larger buffers are freed instead of recycled */
 #define HOST_SPARES          256u
 #define HOST_CLOSE_NS        (5 * 1000000000ull) /* time limit for flushing after a close */
@@ -109,12 +111,14 @@ struct conn {
     struct tls_conn *tls;       /* NULL without TLS */
     union host_address address; /* the remote address */
     struct list dirty;          /* in host.dirty: flushed at the end of this iteration */
+    struct list turn;           /* in host.turns */
     struct list ready;          /* in host.ready: stepped in the next iteration */
     struct list state_link;     /* in host.conns, .handshaking, .closing or .dead */
     struct buf in;              /* buffered input; the first in_at bytes are consumed */
     size_t in_at;
     struct buf sending; /* output being sent; the first `sent` bytes are done */
     size_t sent;
+    size_t slice_bytes;            /* the size of the unsent slice of io.queue, or 0 */
     uint64_t last_input_iteration; /* iteration in which input last arrived */
     uint64_t deadline;             /* when closing or the TLS handshake times out */
     struct conn_lent lent;
@@ -229,6 +233,8 @@ struct host {
     pthread_t thread; /* the thread that called host_run, once `entered` is set */
     struct list conns, closing, dead, dirty, ready, listeners, dead_listeners;
     struct list delayed_writes; /* struct delayed_write, for fault injection */
+    struct list turns;          /* connections that wait for a slice of their queued output */
+    size_t slice_memory;        /* the sum of conn.slice_bytes */
     struct buf spare[HOST_SPARES];
     unsigned spares;
     /* The connection limit. Above it, each newly accepted connection evicts one that is closing or
@@ -285,7 +291,7 @@ void host_log(struct host *h, enum log_level level, const char *format, ...)
 /* Returns true if the event loop has work to do and must not wait for events. */
 static inline bool host_has_ready_work(const struct host *h)
 {
-    return h->woken || !list_empty(&h->ready) || !list_empty(&h->dirty);
+    return h->woken || !list_empty(&h->ready) || !list_empty(&h->dirty) || !list_empty(&h->turns);
 }
 
 /* ---- conn.c: buffering and lifetime of network connections ---- */
@@ -310,7 +316,23 @@ static inline bool conn_reading(const struct conn *c)
     if (c->eof || c->on_pool_thread) return false;
     if (c->state != CONN_OPEN) return c->state == CONN_FLUSHING || c->state == CONN_LINGERING;
     if (c->paused) return io_conn_reads_while_paused(&c->io);
-    return !c->resumed || c->io.input_bytes < HOST_YIELDED_INPUT_BYTES_MAX;
+    if (!c->resumed) return true;
+    return c->io.input_bytes < HOST_YIELDED_INPUT_BYTES_MAX &&
+           !(c->io.is_one_of_many && io_input_is_full(c->io.io));
+}
+/* Returns the size of one read for a connection with io.is_one_of_many. Once the input has reached
+ * its limit, one such read from each connection takes about as much memory again. */
+static inline size_t host_read_bytes(const struct host *h)
+{
+    if (!io_input_is_full(&h->io) || !h->stats.connections) return HOST_READ_BYTES;
+    size_t part = h->io.input_memory_max / h->stats.connections;
+    return part < HOST_READ_BYTES_MIN ? HOST_READ_BYTES_MIN
+           : part > HOST_READ_BYTES   ? HOST_READ_BYTES
+                                      : part;
+}
+static inline size_t conn_read_bytes(const struct host *h, const struct conn *c)
+{
+    return c->io.is_one_of_many ? host_read_bytes(h) : HOST_READ_BYTES;
 }
 static inline void conn_make_ready(struct host *h, struct conn *c)
 {
@@ -331,6 +353,7 @@ void conn_buf_recycle(struct host *h, struct buf *b);
  * socket operations of base/io.h. */
 void conn_step_all(struct host *h, uint64_t now);
 void conn_flush_all(struct host *h);
+void conn_flush_dirty(struct host *h); /* conn_flush_all without the turns of queued output */
 void conn_reap(struct host *h);
 void conn_drop_all(struct host *h);
 uint64_t conn_deadline(struct host *h);
@@ -345,6 +368,15 @@ bool conn_has_ended(struct io *io, struct io_conn *c);
 int conn_check_user(struct io *io, struct io_conn *c);
 void conn_send_last(struct io *io, struct io_conn *c, struct bytes message);
 void conn_dirty(struct io *io, struct io_conn *c);
+
+/* ---- conn_queue.c: output that connections share ---- */
+
+/* Call in place of a send if io_conn_awaits_turn is true. */
+void conn_queue_await_turn(struct host *h, struct conn *c);
+/* Sends a slice on each waiting connection, up to a limit for one iteration. */
+void conn_queue_serve_turns(struct host *h);
+/* Call when the connection's slice is sent or discarded. */
+void conn_queue_release_slice(struct host *h, struct conn *c);
 
 /* ---- tls_conn.c: TLS encryption of network connections ---- */
 

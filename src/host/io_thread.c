@@ -48,6 +48,7 @@ struct io_thread {
     void *ctx;
     int epoll_fd;
     int wake_fd; /* an eventfd that is never read; each write triggers an event */
+    atomic_size_t read_bytes_max;
 
     struct { /* belongs to the event loop */
         struct buf orders, reports;
@@ -176,6 +177,9 @@ static void socket_read(struct io_thread *t, struct io_thread_socket *s)
         return report(t, s, REPORT_STALLED, 0);
     }
     size_t head = sizeof(struct io_report);
+    size_t size = atomic_load_explicit(&t->read_bytes_max, memory_order_relaxed);
+    /* A limited read ends the window, so that the event loop can pause the socket after it. */
+    if (s->window > size) s->window = size;
     uint8_t *data = s->tls ? t->records : buf_reserve(&t->reports, head + s->window) + head;
     ssize_t n = recv(s->fd, data, s->window, MSG_DONTWAIT);
     if (n < 0 && socket_error_spares_input(-errno, s->reset_is_end)) n = 0;
@@ -309,6 +313,7 @@ struct io_thread *io_thread_new(void (*wake)(void *ctx), void *ctx)
     struct epoll_event e = {.events = EPOLLIN | EPOLLET};
     t->wake = wake;
     t->ctx = ctx;
+    t->read_bytes_max = IO_THREAD_WINDOW_BYTES;
     list_init(&t->reads);
     list_init(&t->sends);
     pthread_mutex_init(&t->mutex, NULL);
@@ -409,6 +414,12 @@ void io_thread_submit(struct io_thread *t)
 void io_thread_pause(struct io_thread_socket *s, bool paused)
 {
     atomic_store_explicit(&s->paused, paused, memory_order_relaxed);
+}
+
+void io_thread_limit_reads(struct io_thread *t, size_t bytes_max)
+{
+    if (atomic_load_explicit(&t->read_bytes_max, memory_order_relaxed) != bytes_max)
+        atomic_store_explicit(&t->read_bytes_max, bytes_max, memory_order_relaxed);
 }
 
 struct bytes io_thread_take_reports(struct io_thread *t, bool wait, size_t *memory)

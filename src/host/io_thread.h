@@ -70,6 +70,9 @@ void io_thread_submit(struct io_thread *t);
  * A socket that has stalled also needs io_thread_resume. */
 void io_thread_pause(struct io_thread_socket *s, bool paused);
 
+/* Limits the size of each read from now on. It is IO_THREAD_WINDOW_BYTES at first. */
+void io_thread_limit_reads(struct io_thread *t, size_t bytes_max);
+
 /* Returns the reports since the last call, which stay valid until the next call. With `wait`,
  * blocks until there is at least one. Sets *memory to the bytes that are allocated for reports. */
 struct bytes io_thread_take_reports(struct io_thread *t, bool wait, size_t *memory);

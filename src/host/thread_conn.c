@@ -229,6 +229,7 @@ static void collect(struct host *h, struct thread_slot *slot, bool wait)
         reports.at = in.data + in.size;
         on_report(h, slot, &r, in);
     }
+    io_thread_limit_reads(slot->thread, host_read_bytes(h));
     if (slot->conns) return;
     io_thread_trim(slot->thread);
     account(h, slot, 0);

@@ -307,7 +307,7 @@ static void encrypt_chunk(struct conn *c)
     if (size && !s->tls.out.capacity) s->tls.out = conn_buf_take(h);
     if (size && !tls_write(&s->tls, bytes_of(s->plain.data + s->plain_at, size)))
         conn_broken(c, -EPROTO);
-    if (!size && c->state == CONN_FLUSHING) tls_shutdown(&s->tls);
+    if (!size && c->state == CONN_FLUSHING && !c->io.queue) tls_shutdown(&s->tls);
     s->plain_at += size;
     if (size == left) conn_buf_recycle(h, &s->plain), s->plain_at = 0;
 }
@@ -315,8 +315,10 @@ static void encrypt_chunk(struct conn *c)
 void tls_conn_encrypt(struct conn *c)
 {
     struct tls_conn *s = c->tls;
-    if (s->state != TLS_CONN_OPEN && c->state == CONN_FLUSHING)
+    if (s->state != TLS_CONN_OPEN && c->state == CONN_FLUSHING) {
         c->io.out.size = s->plain.size = s->plain_at = 0;
+        io_conn_drop_queued(&c->io);
+    }
     if (!c->on_pool_thread && !c->sending.size) {
         if (s->state == TLS_CONN_OPEN) encrypt_chunk(c);
         swap(&c->sending, &s->tls.out);

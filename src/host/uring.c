@@ -284,23 +284,18 @@ static void uring_connect(struct host *h, struct conn *c)
     io_uring_prep_connect(uring_sqe(h->poller, TAG_CONNECT, c), c->fd, &c->address.any, size);
 }
 
-static bool has_too_much_input(const struct io *io)
-{
-    return io->input_memory_max && io->input_memory >= io->input_memory_max;
-}
-
 /* A multishot receive empties the socket before the connection's owner can pause it, which may be
  * several MiB for each connection. While the node has too much unprocessed input, a receive
  * therefore takes only one buffer. */
 static void uring_arm_recv(struct poller *p, struct conn *c)
 {
     struct io_uring_sqe *sqe = uring_sqe(p, TAG_RECV, c);
-    c->recv_multishot = p->multishot && !has_too_much_input(c->io.io);
+    c->recv_multishot = p->multishot && !io_input_is_full(c->io.io);
     p->has_multishots |= c->recv_multishot;
     if (c->recv_multishot)
         io_uring_prep_recv_multishot(sqe, c->fd, NULL, 0, 0);
     else
-        io_uring_prep_recv(sqe, c->fd, NULL, URING_BUFFER_BYTES, 0);
+        io_uring_prep_recv(sqe, c->fd, NULL, conn_read_bytes(host_of(c->io.io), c), 0);
     sqe->flags |= IOSQE_BUFFER_SELECT;
     sqe->buf_group = URING_GROUP;
     c->recv_armed = true;
@@ -374,7 +369,7 @@ static void uring_on_recv(struct host *h, struct conn *c, const struct io_uring_
         /* The connection is paused. The receive is cancelled lazily, now that input has arrived. */
         uring_stop_recv(p, c);
     }
-    if (p->has_multishots && has_too_much_input(c->io.io)) uring_stop_multishots(h);
+    if (p->has_multishots && io_input_is_full(c->io.io)) uring_stop_multishots(h);
 }
 
 static void uring_on_send(struct conn *c, int result)

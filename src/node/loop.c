@@ -239,6 +239,7 @@ uint64_t loop_iterate(void *ctx, uint64_t began_at)
     credit_grant_waiting(n);
     more |= pubsub_end_iteration(n);
     monitor_end_iteration(n);
+    push_end_iteration(n);
     peers_flush(n);
     more |= budget_end_iteration(n);
     scratch_trim(n);

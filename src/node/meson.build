@@ -176,6 +176,7 @@ node_sources = files(
   'frontend/cluster_config.c',
   'frontend/config.c',
   'frontend/connection.c',
+  'frontend/push.c',
   'frontend/dispatch.c',
   'frontend/execute.c',
   'frontend/follow_command.c',

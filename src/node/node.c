@@ -374,6 +374,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     local_handlers_init(n);
     client_bus_init(n);
     user_memory_init(n);
+    push_init(n);
     n->command_stats.traffic = mem_zalloc(sizeof *n->command_stats.traffic);
     if (config->fork_server_program) n->fork_server = fork_server_new(config->fork_server_program);
     restore_init(n);
@@ -476,6 +477,7 @@ static void free_client_work(struct node *n)
     }
     map_deinit(&n->clients.by_id);
     user_memory_free(n);
+    push_free(n);
     client_bus_free(n);
     txn_free_all(n);
     db_snapshot_creations_free(n);

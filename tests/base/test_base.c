@@ -10,6 +10,7 @@
 #include "base/map.h"
 #include "base/node_set.h"
 #include "base/prng.h"
+#include "base/shared_queue.h"
 
 TEST(integers_are_parsed_as_strictly_as_redis_does)
 {
@@ -325,4 +326,43 @@ TEST(a_keyed_hash_depends_on_the_secret_and_a_stored_hash_does_not)
     assert_int_not_equal(hash64_keyed(BYTES("key"), 1), hash64_keyed(BYTES("key"), 2));
     assert_int_equal(hash64_numbered(BYTES("key"), 1), stored);
     hash_set_secret(0);
+}
+
+static void add_at_random(struct prng *prng, struct shared_queue *q, struct shared_buf *shared,
+                          struct buf *model)
+{
+    uint64_t own = prng_below(prng, UINT64_MAX);
+    struct bytes s = bytes_of(&own, own % 9);
+    if (prng_below(prng, 2))
+        buf_append_bytes(&q->own, s);
+    else
+        shared_queue_add(q, shared), s = shared_buf_bytes(shared);
+    buf_append_bytes(model, s);
+}
+
+TEST(a_shared_queue_returns_the_same_bytes_as_a_plain_buffer)
+{
+    struct shared_buf *shared = shared_buf_copy(BYTES("the bytes that are shared"));
+    struct shared_queue q = {}, other = {};
+    SCOPED_BUF model = {}, taken = {};
+    struct prng prng;
+    prng_init(&prng, 1);
+    for (int i = 0; i < 20000; i++) {
+        add_at_random(&prng, &q, shared, &model);
+        for (uint64_t k = prng_below(&prng, 4); k; k--)
+            add_at_random(&prng, &other, shared, &model);
+        shared_queue_move(&q, &other);
+        size_t size = prng_below(&prng, i / 1000 % 2 ? 120 : 60);
+        shared_queue_take(&q, &taken, size);
+        assert_int_equal(taken.size, size < model.size ? size : model.size);
+        assert_true(bytes_equal(buf_bytes(&taken), bytes_of(model.data, taken.size)));
+        buf_drop_front(&model, taken.size);
+        buf_clear(&taken);
+        assert_int_equal(shared_queue_size(&q), model.size);
+        assert_true(model.size || (shared->refs == 1 && !shared_queue_charge(&q)));
+    }
+    shared_queue_add(&q, shared);
+    shared_queue_deinit(&q);
+    assert_int_equal(shared->refs, 1);
+    shared_buf_release(shared);
 }

@@ -52,6 +52,15 @@ static void end_send(struct end *e, size_t size)
     stream_append(io_conn_out(e->conn), e, size);
 }
 
+static void end_send_shared(struct end *e, size_t size)
+{
+    struct buf b = {};
+    stream_append(&b, e, size);
+    struct shared_buf *shared = shared_buf_take(&b);
+    shared_queue_add(io_conn_out_queue(e->conn), shared);
+    shared_buf_release(shared);
+}
+
 static void end_pause(struct end *e, bool paused)
 {
     io_conn_pause(e->conn, e->paused = paused);
@@ -197,7 +206,8 @@ static void act_at_random(struct fixture *f, struct end *e, bool may_send)
 {
     if (prng_chance(&f->prng, e->paused ? 300000 : 30000)) end_pause(e, !e->paused);
     if (may_send && io_conn_backlog(e->conn) < IO_OUT_LOW && prng_chance(&f->prng, 500000))
-        end_send(e, 1 + prng_below(&f->prng, prng_chance(&f->prng, 980000) ? 200 : 300000));
+        (prng_chance(&f->prng, 100000) ? end_send_shared : end_send)(
+            e, 1 + prng_below(&f->prng, prng_chance(&f->prng, 980000) ? 200 : 300000));
 }
 
 static bool exchange_at_random(struct fixture *f)
@@ -220,6 +230,34 @@ BOTH(streams_stay_intact_while_connections_pause_and_move_at_random, CI)
     for (int i = 0; i < 12; i++) add_client(&f, i % 2 ? TLS : PLAIN);
     run_on_threads(&f, exchange_at_random);
     assert_int_equal(f.w.io->input_memory, 0);
+    finish(&f);
+}
+
+static bool even_clients_have_closed(void *ctx)
+{
+    struct fixture *f = ctx;
+    bool all = true;
+    f->wrong |= f->w.host->slice_memory > f->w.io->input_memory_max;
+    for (unsigned i = 0; i < f->count; i += 2) all &= f->client[i].closed;
+    return all;
+}
+
+BOTH(shared_output_is_sent_in_slices_past_stalled_connections_and_before_a_close, CI)
+{
+    struct fixture f;
+    begin(&f, backend, (struct host_thread_options){}, NULL);
+    f.w.io->input_memory_max = 8u << 20;
+    for (int i = 0; i < 4; i++) add_client(&f, i < 2 ? TLS : PLAIN);
+    for (unsigned i = 0; i < f.count; i++) {
+        end_pause(&f.client[i], i % 2);
+        end_send_shared(&f.server[i], i % 2 ? 12u << 20 : 1u << 20);
+        end_send(&f.server[i], 10);
+        if (i % 2 == 0) io_conn_close(f.server[i].conn, true);
+    }
+    world_run(&f.w, even_clients_have_closed, &f);
+    for (unsigned i = 0; i < f.count; i++) end_pause(&f.client[i | 1], false);
+    world_run(&f.w, all_is_received, &f);
+    assert_int_equal(f.w.host->slice_memory, 0);
     finish(&f);
 }
 

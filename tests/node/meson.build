@@ -65,6 +65,7 @@ unit_files = [
   'test_pipeline_order.c',
   'test_prefetch.c',
   'test_pubsub.c',
+  'test_push.c',
   'test_read_confirmation.c',
   'test_read_index.c',
   'test_readonly.c',

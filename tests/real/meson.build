@@ -51,6 +51,7 @@ if is_variable('synod')
     'layout': [],
     'libraries': ['--io', 'epoll', '--clock', clock, '--node-modules', meson.current_build_dir() / 'npm'],
     'memory': [],
+    'crowds': [],
     'object_stores': ['--io', 'epoll'],
     'outages': ['--clock', clock],
     'partitions': [],

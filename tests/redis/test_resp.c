@@ -238,3 +238,29 @@ TEST(random_bytes_never_make_the_parser_read_past_the_end)
     }
     buf_deinit(&in), buf_deinit(&out);
 }
+
+TEST(a_request_is_skipped_to_its_end_wherever_it_is_abandoned_and_split)
+{
+    struct bytes in =
+        BYTES("*4\r\n$3\r\nSET\r\n$0\r\n\r\n$12\r\n\r\n$1\r\nx\r\n*1\r\r\n$1\r\nv\r\nPING\r\n");
+    size_t end = in.size - strlen("PING\r\n");
+    for (size_t parsed = strlen("*4\r\n"); parsed < end; parsed++)
+        for (size_t split = parsed; split <= in.size; split++) {
+            struct resp_args a = {};
+            struct resp_skip s;
+            assert_int_equal(resp_parse(&a, bytes_of(in.data, parsed)), 0);
+            size_t at = resp_skip_begin(&s, &a);
+            at += (size_t)resp_skip(&s, bytes_of(in.data + at, split - at));
+            assert_int_equal(s.args == 0, split >= end);
+            assert_int_equal(at + (size_t)resp_skip(&s, bytes_of(in.data + at, in.size - at)), end);
+            assert_int_equal(s.args, 0);
+        }
+}
+
+TEST(a_skipped_request_must_be_well_formed)
+{
+    static const char *const bad[] = {"+1\r\n",     "$-1\r\n",    "$x\r\n",
+                                      "$1\r\nab\n", "$1\r\na\rb", "$33554433\r\n"};
+    for (size_t i = 0; i < sizeof bad / sizeof *bad; i++)
+        assert_int_equal(resp_skip(&(struct resp_skip){.args = 1}, bytes_str(bad[i])), -1);
+}

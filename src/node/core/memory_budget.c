@@ -116,10 +116,14 @@ static uint64_t allocated_since_measurement(const struct node *n)
     return mem_allocated_total() - n->memory.allocated_bytes;
 }
 
+static bool has_allocated_much(const struct node *n)
+{
+    return allocated_since_measurement(n) > n->config.budget_bytes / REFRESH_DIVISOR;
+}
+
 void budget_refresh(struct node *n)
 {
-    bool due = n->now >= n->memory.at ||
-               allocated_since_measurement(n) > n->config.budget_bytes / REFRESH_DIVISOR;
+    bool due = n->now >= n->memory.at || has_allocated_much(n);
     if (due && is_enforced(n)) measure(n, admission_limit(n));
 }
 
@@ -127,6 +131,8 @@ bool budget_end_iteration(struct node *n)
 {
     bool shrunk = value_cache_end_iteration(n->cache);
     if (shrunk) n->memory.at = 0;
+    /* Sending allocates and frees buffers, whose pages the allocator keeps for a few seconds. */
+    if (has_allocated_much(n) && is_enforced(n)) return budget_refresh(n), shrunk;
     if (n->now < n->memory.at) return false;
     /* A follower fills its cache without any command that would measure the memory. */
     struct value_cache_stats cache;
@@ -147,6 +153,12 @@ bool budget_has(struct node *n, uint64_t bytes)
     /* The allocator keeps freed pages for a few seconds. They are no reason to reject anything. */
     if (!fits(n, bytes) && !n->memory.is_purged) measure(n, 0);
     return fits(n, bytes);
+}
+
+bool budget_is_exceeded(struct node *n)
+{
+    return !budget_available(n) &&
+           n->memory.resident_bytes + allocated_since_measurement(n) >= n->config.budget_bytes;
 }
 
 static uint32_t count_running(struct node *n, bool for_client, const uint32_t *user_id)

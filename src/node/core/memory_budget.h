@@ -27,6 +27,8 @@ static inline bool budget_available(struct node *n)
 {
     return budget_has(n, 0);
 }
+/* Returns true if the node has also used the reserve, and so must free memory by any means. */
+[[nodiscard]] bool budget_is_exceeded(struct node *n);
 /* Returns true if this command is one that the node rejects when it is short of memory.
  * Administrative commands are exempt, so that an operator can still reach the node. */
 static inline bool budget_applies_to(const struct command *cmd)

@@ -30,7 +30,9 @@
 /* input buffered for a client with at most this many unsent reply bytes (limit_paused_input) */
 #define READER_INPUT_BYTES_MAX   (1u << 20)
 #define READER_BACKLOG_BYTES_MAX (64u << 10)
-/* bytes of an incomplete request above which the memory budget applies */
+/* Bytes of an incomplete request above which the memory budget applies. A command that the budget
+ * does not reject may have REQUEST_LARGE, until the node has used its reserve too. */
+#define REQUEST_SMALL             (1u << 10)
 #define REQUEST_LARGE             (1u << 20)
 #define UNAUTHENTICATED_BYTES_MAX (16u << 10) /* per request before AUTH */
 #define CLIENT_STUCK_NS           (10000 * MS)
@@ -47,7 +49,9 @@
 static void request_finish(struct client *c, struct request *r, bool silent)
 {
     size_t size = r->reply.size, less = c->requests.reply_expected - c->requests.reply_expected / 8;
-    if (!silent) buf_move(io_conn_out(c->conn), &r->reply);
+    bool may_repeat = size >= PUSH_BODY_BYTES_MIN && r->frontend.blocked;
+    if (!silent)
+        may_repeat ? push_send_reply(c, &r->reply) : buf_move(io_conn_out(c->conn), &r->reply);
     c->requests.reply_expected = size > less ? size : less;
     ASSERT(c->requests.count > 0 && c->requests.bytes >= r->charge.args_bytes);
     c->requests.count--;
@@ -151,6 +155,7 @@ static bool send_next_reply(struct client *c)
     c->replies.count--;
     c->replies.seq++;
     order_note_replied(&c->order);
+    if (c->output.held) push_on_reply_sent(c, c->replies.seq - 1);
     if (c->tracker) tracking_on_reply_sent(c);
     c->output.progress_at = c->replies.advanced_at = c->node->now;
     return true;
@@ -186,10 +191,10 @@ void client_flush_replies(struct client *c)
 {
     bool sent = false;
     client_requeue_lost(c);
-    size_t before = c->conn->out.size;
+    size_t before = io_conn_backlog(c->conn);
     while (c->replies.count && io_conn_backlog(c->conn) <= IO_OUT_HIGH && send_next_reply(c))
         sent = true;
-    slice_spend(c->node, 0, c->conn->out.size - before);
+    slice_spend(c->node, 0, io_conn_backlog(c->conn) - before);
     if (sent) request_wake_next(c);
     buf_drop_consumed(&c->replies.buf, &c->replies.buf_at);
     buf_drop_consumed(&c->replies.args_buf, &c->replies.args_buf_at);
@@ -231,6 +236,7 @@ struct client *client_new(struct node *n, struct io_conn *conn)
     list_init(&c->read_index.link);
     n->clients.count++;
     io_conn_set_user(conn, c);
+    conn->is_one_of_many = true;
     io_conn_set_limit(conn, RESP_REQUEST_MAX + 1024);
     return c;
 }
@@ -285,6 +291,7 @@ static void client_destroy(struct client *c)
     txn_session_free(c);
     subscriber_free(c);
     tracking_end(c);
+    push_client_gone(c);
     (void)map_remove(&n->clients.by_id, c->id);
     (void)map_remove(&n->frontend.client_bus->listeners, c->id);
     script_client_closed(c);
@@ -345,9 +352,6 @@ static bool reject_bad_input(struct client *c, int64_t size, size_t left)
             &out, FAILURE_LIMIT,
             "Protocol error: too big request (the limit is %zu MiB); send the data in parts",
             node_size_limit(c->node, RESP_REQUEST_MAX) >> 20);
-    else if (size == 0 && left > node_size_limit(c->node, REQUEST_LARGE) &&
-             !budget_available(c->node))
-        reply_fail(&out, FAILURE_MEMORY_BUDGET);
     else
         return c->closing;
     close_after_error(c, before);
@@ -372,6 +376,38 @@ static void clients_unpause(struct node *n)
             client_resume(c, c->wait);
 }
 
+/* Discards input that belongs to a rejected command. Returns the number of bytes. */
+static size_t discard_rejected(struct client *c, struct bytes in)
+{
+    int64_t size = resp_skip(&c->rejected, in);
+    if (size >= 0) return (size_t)size;
+    struct reply out = client_reply_writer(c);
+    size_t before = c->replies.buf.size;
+    reply_error(&out, "ERR Protocol error: invalid bulk length");
+    close_after_error(c, before);
+    c->rejected = (struct resp_skip){};
+    return in.size;
+}
+
+/* Call while memory is short. Thousands of clients may each be sending a request, so the node
+ * cannot wait for the end of one before it rejects it. */
+static void reject_incomplete(struct client *c)
+{
+    struct window *w = c->window;
+    struct bytes in = bytes_of(w->input.data + w->at, w->input.size - w->at);
+    if (dispatch_reject_incomplete(c, in)) {
+        size_t at = resp_skip_begin(&c->rejected, &c->args);
+        w->at = w->end = w->at + at + discard_rejected(c, bytes_of(in.data + at, in.size - at));
+    } else if (!c->wait &&
+               (in.size > node_size_limit(c->node, REQUEST_LARGE) || budget_is_exceeded(c->node))) {
+        struct reply out = client_reply_writer(c);
+        size_t before = c->replies.buf.size;
+        reply_fail(&out, FAILURE_MEMORY_BUDGET);
+        close_after_error(c, before);
+        w->at = w->end = w->input.size;
+    }
+}
+
 /* Returns false if the input has no further complete and valid command. */
 static bool parse_next(struct client *c)
 {
@@ -382,7 +418,9 @@ static bool parse_next(struct client *c)
         w->at = w->end = w->input.size;
         return false;
     }
-    if (size == 0 && c->user->bytes_max && !user_memory_admit_input(c, left))
+    if (size == 0 && left > REQUEST_SMALL && !budget_available(c->node))
+        reject_incomplete(c);
+    else if (size == 0 && c->user->bytes_max && !user_memory_admit_input(c, left))
         client_stall(c, CLIENT_WAIT_USER_LIMIT);
     if (size) c->replies.request_bytes = (uint32_t)size;
     return size;
@@ -433,6 +471,17 @@ static size_t dispatch_input(struct client *c, struct bytes in)
     return w.at;
 }
 
+static size_t discard_input(struct client *c, struct bytes in)
+{
+    size_t done = discard_rejected(c, in);
+    c->active_at = c->node->now;
+    c->in_bytes += done;
+    c->node->stats.net_in += done;
+    if (!c->rejected.args && done < in.size) yield_to_other_clients(c); /* to get the rest again */
+    client_update_pause(c);
+    return done;
+}
+
 static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
 {
     struct node *n = ctx;
@@ -442,6 +491,7 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
     io_set_activity(n->io, "reading client commands", UINT32_MAX);
     if (!c) return in.size; /* the connection was rejected and is closing */
     wind_down_on_input(c, in.size);
+    if (c->rejected.args) return discard_input(c, in);
     if (login_has_ended(c)) {
         login_search_input(c, in);
         if (client_wait_reason(c)) return client_update_pause(c), 0; /* see close_after_login */
@@ -592,6 +642,7 @@ void clients_tick(struct node *n)
     LIST_FOR_EACH_SAFE (struct client, c, &n->clients.all, link) {
         user_memory_update(c);
         blocked_end_if_cut_off(c);
+        push_tick(c);
         if (is_stuck(c))
             close_stuck(c);
         else if (c->close_reason)

@@ -301,5 +301,6 @@ void client_bus_free(struct node *n)
     while (!list_empty(&bus->calls)) call_free(LIST_OF(bus->calls.next, struct client_call, link));
     map_deinit(&bus->listeners);
     buf_deinit(&bus->script_lines);
+    buf_deinit(&bus->lines);
     mem_free(bus);
 }

@@ -104,6 +104,7 @@ struct client_bus {
     uint64_t monitored_until[NODE_POSITIONS + 1];
     uint64_t monitoring_at;  /* when to tell the other nodes again that this one has monitors */
     struct buf script_lines; /* MONITOR lines of the scripts that ended in this loop iteration */
+    struct buf lines;        /* MONITOR lines that this node's monitors have not been sent yet */
 };
 
 /* ---- client_bus.c ---- */
@@ -177,7 +178,7 @@ void monitor_on_line(struct node *n, struct bytes line);
 void monitor_on_monitoring(struct node *n, uint16_t from);
 /* Periodic work: announces this node's monitors, and forgets those of silent nodes. */
 void monitor_tick(struct node *n);
-/* Sends the lines of the scripts that have ended. */
+/* Sends the lines of this loop iteration. */
 void monitor_end_iteration(struct node *n);
 
 #endif

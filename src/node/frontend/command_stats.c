@@ -275,9 +275,9 @@ void client_put_info(struct client *c, struct buf *out)
     buf_printf(out,
                "argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=%zu oll=0 omem=%zu tot-mem=%zu events=r "
                "cmd=%s user=%s redir=%lld resp=%u lib-name=",
-               c->conn->out.size, c->replies.buf.capacity, sizeof *c + c->replies.buf.capacity,
-               command, c->user->name, c->tracker ? (long long)c->tracker->redirect : -1,
-               c->version);
+               io_conn_backlog(c->conn) - c->conn->sending, c->replies.buf.capacity,
+               sizeof *c + c->replies.buf.capacity, command, c->user->name,
+               c->tracker ? (long long)c->tracker->redirect : -1, c->version);
     buf_append_bytes(out, buf_bytes(&c->labels.lib_name));
     buf_append_bytes(out, BYTES(" lib-ver="));
     buf_append_bytes(out, buf_bytes(&c->labels.lib_version));

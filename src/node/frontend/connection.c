@@ -1,8 +1,7 @@
 /* Operations that other modules perform on a client, outside the flow of commands and replies in
  * client.c. */
-#include "node/frontend/multi_tail.h"
+#include "node/frontend/frontend.h"
 #include "node/core/hosts.h"
-#include "node/frontend/observer.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -34,34 +33,6 @@ void client_close_async(struct client *c, const char *why)
     c->node->clients.tick_at = 0;
     /* close it before any more work is done for it */
     timer_set(&c->node->timers, &c->node->loop.tick_timer, 0);
-}
-
-bool client_admit_push(struct client *c, size_t held_bytes, size_t bytes)
-{
-    struct node *n = c->node;
-    size_t behind = io_conn_backlog(c->conn) + c->replies.buf.size - c->replies.buf_at + held_bytes;
-    if (c->closing) return false;
-    if (behind + bytes > IO_OUT_LOW) {
-        budget_charge(n, bytes);
-        if (behind > SUBSCRIBER_BACKLOG_BYTES_MAX || !budget_available(n)) {
-            n->stats.slow_clients_closed++;
-            OBSERVERS_CALL(n, dropped_reader, c, behind);
-            client_close_async(c, "it does not read its pushed messages fast enough, and "
-                                  "the output backlog exceeds the limit");
-            return false;
-        }
-    }
-    n->stats.net_out += bytes;
-    return true;
-}
-
-void client_push_or_close(struct client *c, struct bytes push)
-{
-    struct multi_tail *tail = c->exec_tail;
-    if (!client_admit_push(c, tail ? tail->pushes.size : 0, push.size)) return;
-    if (tail && !tail->pushes.size) tail->pushes_version = c->version;
-    tail ? buf_append_bytes(&tail->pushes, push) : client_push(c, push);
-    if (c->user->bytes_max) c->node->hooks.router->measure_client(c);
 }
 
 /* Some clients, such as ioredis, ignore a failed SELECT and continue in the previous database. The

@@ -23,6 +23,7 @@
 
 /* unread reply bytes allowed per client once the memory budget is used up */
 #define UNREAD_MAX (8u << 10)
+constexpr uint32_t INCOMPLETE_ARGS_MAX = 16; /* enough to find a command inside its wrapper */
 /* so that a hold that itself ends after 10 s rejects no write */
 #define HELD_WRITE_MARGIN (100 * MS)
 
@@ -514,6 +515,15 @@ static __attribute__((noinline)) void note_error(struct client *c, const struct 
                        client_failure_facts(c, inner) | ORDER_WRITES);
 }
 
+static void note_rejection(struct client *c)
+{
+    c->node->stats.commands++;
+    c->commands++;
+    script_reset_lookup(c);
+    restore_cancel(c);
+    multi_mark_failed(c);
+}
+
 static bool dispatch(struct client *c, const struct command *cmd)
 {
     struct cmd_args a = {c->args.v, c->args.count}, rest;
@@ -534,17 +544,35 @@ static bool dispatch(struct client *c, const struct command *cmd)
                   ? RESOLVE_STALLED
                   : start(c, cmd, inner, &rest, &out);
     if (how == RESOLVE_STALLED) return false;
-    if (how == RESOLVE_REJECTED) {
-        c->node->stats.commands++;
-        c->commands++;
-        script_reset_lookup(c);
-        restore_cancel(c);
-        multi_mark_failed(c);
-    }
+    if (how == RESOLVE_REJECTED) note_rejection(c);
     if (c->replies.buf.size > before && c->replies.buf.data[before] == '-')
         note_error(c, cmd, &a, answers, before);
     if (c->tracker && multi_count(c) < 0 && !(cmd && cmd->parent && cmd->flags & CMD_LOCAL))
         c->tracker->caching = false;
+    return finish(c, answers, before);
+}
+
+bool dispatch_reject_incomplete(struct client *c, struct bytes input)
+{
+    struct bytes first[INCOMPLETE_ARGS_MAX] = {}; /* those that have not arrived are empty */
+    struct cmd_args a = {first, c->args.expected}, rest;
+    if (a.count > INCOMPLETE_ARGS_MAX) a.count = INCOMPLETE_ARGS_MAX;
+    if (c->needs_auth || !c->args.have) return false;
+    for (uint32_t i = 0; i < a.count && i < c->args.have; i++)
+        first[i] = bytes_of(input.data + c->args.spans[i].at, c->args.spans[i].size);
+    const struct command *cmd = command_find(&a, NULL), *inner = command_unwrap(cmd, &a, &rest);
+    if (!inner || !budget_applies_to(inner) || rest.count < 2 || must_read_first(c)) return false;
+
+    struct reply out = client_reply_writer(c);
+    size_t before = c->replies.buf.size;
+    uint32_t answers = c->replies.count;
+    c->last_command = NULL;
+    c->replies.counted = inner;
+    c->node->stats.refused_memory++;
+    reply_fail(&out, FAILURE_MEMORY_BUDGET);
+    note_rejection(c);
+    note_error(c, cmd, &a, answers, before);
+    if (c->tracker && multi_count(c) < 0) c->tracker->caching = false;
     return finish(c, answers, before);
 }
 

@@ -18,6 +18,7 @@
 #include "node/coordinator/coordinator.h"
 #include "node/cluster/cluster.h"
 #include "node/frontend/pubsub/pubsub_bus.h"
+#include "node/frontend/push.h"
 #include "node/core/feature.h"
 
 /* The result of fetching the script code or decoding the RESTORE payload that a command needs. */
@@ -154,12 +155,6 @@ struct address client_host_address_of(const struct client *c, uint16_t node);
 /* Marks the client's connection to be closed at the next periodic check of clients. The client
  * receives no further push messages. `why` is a static string for the log. */
 void client_close_async(struct client *c, const char *why);
-/* Sends a push message to the client. Closes the client instead if it has too much unread
- * output. */
-void client_push_or_close(struct client *c, struct bytes push);
-/* Counts a push message of `bytes` that the caller will send, beside `held_bytes` that it is
- * holding back. Returns false, and closes the client, if it has too much unread output. */
-bool client_admit_push(struct client *c, size_t held_bytes, size_t bytes);
 extern const struct io_handler client_handler;
 /* The same for the ports that a lane does not share with the other lanes of its host. */
 extern const struct io_handler lane_port_handler;
@@ -223,6 +218,10 @@ bool dispatch_admits(struct client *c, uint8_t db, const struct command *cmd,
  * forwards it. Returns false if the client must wait: the command then stays in the input buffer
  * and is parsed again later. */
 bool dispatch_command(struct client *c, const struct command *cmd);
+/* Call while memory is short, for the incomplete command at the start of `input`. If the node would
+ * reject it anyway, queues that error now, so that the caller can discard the command as it
+ * arrives. Returns false if the command may be exempt, or if the client must wait first. */
+[[nodiscard]] bool dispatch_reject_incomplete(struct client *c, struct bytes input);
 /* Implements DEBUG SLEEP: delays this client's reply, and its later commands, by `ns`
  * nanoseconds. */
 void request_sleep(struct client *c, const struct command *cmd, const struct cmd_args *a,

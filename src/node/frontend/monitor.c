@@ -10,6 +10,7 @@
 #define SCRIPT_LINES_BYTES_MAX (1u << 20)
 #define MONITORING_INTERVAL_NS (1000 * MS)
 #define MONITORING_VALID_NS    (3 * MONITORING_INTERVAL_NS)
+constexpr size_t LINES_BYTES_MAX = 64u << 10; /* more are sent before the iteration ends */
 
 /* Appends an argument as MONITOR shows it: in quotes, with unprintable bytes as \xHH. */
 static void put_quoted(struct buf *out, struct bytes s)
@@ -28,11 +29,28 @@ static void put_quoted(struct buf *out, struct bytes s)
     buf_append_bytes(out, s.size > ARG_BYTES_MAX ? BYTES("...\"") : BYTES("\""));
 }
 
-/* Sends a line to this node's monitors, except for the client `source`, which may be NULL. */
+/* Sends the collected lines to this node's monitors, except for `source`, which may be NULL. */
+static void send_lines(struct node *n, const struct client *source)
+{
+    struct buf *lines = &n->frontend.client_bus->lines;
+    if (!lines->size) return;
+    struct push push = push_of(buf_bytes(lines));
+    LIST_FOR_EACH (struct client, c, &n->access.monitors, monitor)
+        if (c != source) push_send(c, &push);
+    push_end(&push);
+    buf_deinit(lines);
+}
+
+/* Collects a line for this node's monitors, so that they can share one copy of many lines. The
+ * client `source`, which may be NULL, does not get it. */
 static void show_line(struct node *n, const struct client *source, struct bytes line)
 {
-    LIST_FOR_EACH (struct client, c, &n->access.monitors, monitor)
-        if (c != source) client_push_or_close(c, line);
+    struct buf *lines = &n->frontend.client_bus->lines;
+    bool excludes = source && !list_empty(&source->monitor);
+    if (list_empty(&n->access.monitors)) return;
+    if (excludes || lines->size >= LINES_BYTES_MAX) send_lines(n, NULL);
+    buf_append_bytes(lines, line);
+    if (excludes) send_lines(n, source);
 }
 
 /* Sends a line to the monitors of all nodes. A node with a long backlog misses it. */
@@ -69,6 +87,7 @@ void monitor_command(struct client *c, const struct command *cmd, const struct c
 {
     struct node *n = c->node;
     SCOPED_BUF line = {0};
+    if (!list_empty(&c->monitor)) send_lines(n, NULL); /* they precede its reply */
     if (!monitor_is_on(n) || cmd->flags & CMD_ADMIN) return;
     publish_script_lines(n, c);
     put_line(n, c->db, c->conn->peer, cmd, a, &line);
@@ -91,6 +110,7 @@ void monitor_report_script_calls(void *node, struct bytes lines)
 void monitor_end_iteration(struct node *n)
 {
     publish_script_lines(n, NULL);
+    send_lines(n, NULL);
 }
 
 void monitor_on_line(struct node *n, struct bytes line)
@@ -126,6 +146,7 @@ static bool monitor_run(struct local_context *l, uint16_t from, struct client_re
         monitor_on_monitoring(l->n, from);
         return true;
     }
+    send_lines(l->n, NULL); /* of earlier commands */
     if (list_empty(&c->monitor)) list_push(&l->n->access.monitors, &c->monitor);
     c->pushes_after = c->replies.seq + c->replies.count + 1;
     return true;

@@ -37,7 +37,7 @@ static inline size_t multi_bytes(const struct client *c)
     const struct multi_tail *tail = c->exec_tail;
     if (!m) return 0;
     return m->items.size + m->watches.size + m->early.size + m->tail_items.size +
-           (tail ? tail->items.size + tail->pushes.size : 0);
+           (tail ? tail->items.size + shared_queue_charge(&tail->pushes) : 0);
 }
 
 #endif

@@ -7,7 +7,7 @@ void multi_tail_free(struct client *c)
 {
     if (!c->exec_tail) return;
     buf_deinit(&c->exec_tail->items);
-    buf_deinit(&c->exec_tail->pushes);
+    shared_queue_deinit(&c->exec_tail->pushes);
     mem_free(c->exec_tail);
     c->exec_tail = NULL;
 }
@@ -39,12 +39,14 @@ static void dispatch_next(struct client *c, struct multi_tail *t,
 
 /* A RESP2 client that has unsubscribed again would take a message for a reply, so its messages are
  * dropped. */
-static void release_pushes(struct client *c, const struct multi_tail *t)
+static void release_pushes(struct client *c, struct multi_tail *t)
 {
     c->pushes_after = c->replies.seq + c->replies.count;
-    if (!t->pushes.size || (c->version == 2 && !c->subscriber && list_empty(&c->monitor))) return;
+    if (!shared_queue_size(&t->pushes) ||
+        (c->version == 2 && !c->subscriber && list_empty(&c->monitor)))
+        return;
     if (t->pushes_version == c->version)
-        client_push(c, buf_bytes(&t->pushes));
+        push_send_queue(c, &t->pushes);
     else
         c->closing = true; /* HELLO has made the messages unreadable */
 }

@@ -19,9 +19,9 @@ struct multi_tail {
     struct buf items; /* encoded as in redis/command/multi.h, each preceded by its length */
     size_t next_at;   /* offset of the next command in `items` */
     uint32_t count;
-    bool committed;         /* the transaction has committed, so the commands must run */
-    struct buf pushes;      /* held push messages; client_push_or_close limits their size */
-    uint8_t pushes_version; /* the RESP version of the first one */
+    bool committed;             /* the transaction has committed, so the commands must run */
+    struct shared_queue pushes; /* held push messages; push_send limits their size */
+    uint8_t pushes_version;     /* the RESP version of the first one */
 };
 
 /* Frees the client's tail, if it has one. */

@@ -168,7 +168,8 @@ static struct usage usage_of(const struct client *c, size_t output_bytes)
 {
     size_t unread = io_conn_backlog(c->conn), retained = multi_bytes(c) + txn_session_bytes(c);
     size_t parser = ((size_t)c->args.capacity + c->args.span_capacity) * sizeof *c->args.v;
-    size_t in_flight = client_in_flight(c) - unread + output_bytes + c->conn->input_memory + parser;
+    size_t in_flight = client_in_flight(c) - unread + output_bytes + push_held_charge(c) +
+                       c->conn->input_memory + parser;
     const struct request *r = client_holding_request(c);
     if (blocked_is_waiting(r)) {
         /* Its SYNOD AWAIT has another copy of the arguments. */
@@ -225,7 +226,8 @@ static void account_measure(struct account *a)
 {
     const struct client *c = a->client;
     size_t unread = io_conn_backlog(c->conn);
-    if (!unread || unread > a->output_bytes) a->output_bytes = unread;
+    size_t charge = io_conn_backlog_charge(c->conn);
+    if (!charge || charge > a->output_bytes || c->conn->queue) a->output_bytes = charge;
     note_progress(a);
     struct usage used = usage_of(c, a->output_bytes);
     if (has_stalled(a)) {
@@ -251,7 +253,7 @@ static bool is_small(struct usage used, uint32_t bytes_max)
 void user_memory_measure(struct client *c)
 {
     struct account *a = account_find(c);
-    if (!a && is_small(usage_of(c, io_conn_backlog(c->conn)), c->user->bytes_max)) return;
+    if (!a && is_small(usage_of(c, io_conn_backlog_charge(c->conn)), c->user->bytes_max)) return;
     if (!a) a = account_open(c);
     account_measure(a);
     struct quota *q = a->quota;

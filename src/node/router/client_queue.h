@@ -114,8 +114,10 @@ struct client_requests {
 
 /* State for detecting a client that has stopped reading its replies (frontend/client.c). */
 struct client_output {
-    size_t unread_bytes;  /* output that it had not read at the last check */
-    uint64_t progress_at; /* when it last read output, or had none to read */
+    size_t unread_bytes;      /* output that it had not read at the last check */
+    uint64_t progress_at;     /* when it last read output, or had none to read */
+    uint64_t lags_since;      /* frontend/push.h; 0 if it does not lag */
+    struct held_pushes *held; /* messages that wait for replies (frontend/push.c); NULL: none */
 };
 
 /* The limits on how stale the data may be when a READONLY client reads from follower replicas
@@ -180,7 +182,8 @@ struct client {
     uint8_t version;
     uint8_t db;            /* SELECT */
     struct resp_args args; /* of the current command, or the parser's state for an incomplete one */
-    struct window *window; /* while its input is being dispatched (window.h); otherwise NULL */
+    struct resp_skip rejected; /* the rest of a command that was rejected before it had arrived */
+    struct window *window;     /* while its input is being dispatched (window.h); otherwise NULL */
     struct client_replies replies;
     struct client_requests requests;
     struct order order;   /* has one command for each entry of `replies` */

@@ -26,6 +26,8 @@
 #define FETCH_BUDGET_DIVISOR    16 /* the block cache has at least twice this part of the budget */
 #define OLD_LOCK_NS             (DEADLINE_BUDGET_NS / 2) /* a late request does not wait for an older one */
 #define AWAIT_UNSLICED_ARGS_MAX 300                      /* three per key */
+constexpr uint64_t READERS_HEADROOM_DIVISOR = 8;         /* of the budget; see reader_must_wait */
+constexpr size_t READERS_EXAMINED_MAX = 256;
 
 static void request_fetched(void *ctx, struct layers_fetch *f);
 
@@ -196,12 +198,33 @@ static bool rows_must_wait(const struct request *r)
            !lock_args_decode(&r->args).page.type;
 }
 
-static enum attempt await_backlog(struct request *r, struct group *g)
+/* One entry may wake thousands of a stream's readers, and their replies share memory only once they
+ * are confirmed. Near the budget, a reader therefore waits for the confirmation of earlier ones. */
+static bool reader_must_wait(const struct request *r)
 {
-    r->credit.needed = IO_OUT_LOW;
+    struct node *n = r->node;
+    if (r->command->blocks_on != 's' && r->command->blocks_on != 'g') return false;
+    if (budget_has(n, n->config.budget_bytes / READERS_HEADROOM_DIVISOR)) return false;
+    size_t bytes = 0, count = 0;
+    for (const struct list *l = n->router.evaluated.prev;
+         l != &n->router.evaluated && count++ < READERS_EXAMINED_MAX; l = l->prev) {
+        const struct request *other = LIST_OF(l, struct request, link);
+        if (other->command == r->command && (bytes += other->reply.size) > IO_OUT_HIGH) return true;
+    }
+    return false;
+}
+
+static enum attempt await_memory(struct request *r, struct group *g)
+{
     lock_order_leave(&r->lock.claim);
     group_schedule_tick(g, g->node->now + MS);
     return waits_for(r, g, WAIT_APPLY);
+}
+
+static enum attempt await_backlog(struct request *r, struct group *g)
+{
+    r->credit.needed = IO_OUT_LOW;
+    return await_memory(r, g);
 }
 
 static enum eval_result run(struct request *r, struct group *g, bool cheap_only)
@@ -447,6 +470,8 @@ static enum attempt attempt(struct request *r, struct group *g)
         return waits_for(r, g, WAIT_APPLY);
     }
     if (r->credit.needed && rows_must_wait(r)) return await_backlog(r, g);
+    if (r->command->blocks_on && !r->offload.state && reader_must_wait(r))
+        return await_memory(r, g);
     bool locked = r->offload.state && offload_has_locks(r, g);
     struct obstacle_query query = {.command = r->command,
                                    .args = &r->args,

@@ -260,3 +260,38 @@ int64_t resp_parse(struct resp_args *a, struct bytes in)
     }
     return parse_bulks(a, in);
 }
+
+/* ---- discarding a request ---- */
+
+size_t resp_skip_begin(struct resp_skip *s, struct resp_args *a)
+{
+    ASSERT(a->have < a->expected);
+    size_t at = a->at;
+    *s = (struct resp_skip){.args = a->expected - a->have};
+    resp_args_deinit(a);
+    return at;
+}
+
+int64_t resp_skip(struct resp_skip *s, struct bytes in)
+{
+    const uint8_t *p = in.data, *end = in.data + in.size;
+    while (s->args && p < end) {
+        if (s->bytes > 2) {
+            size_t size = s->bytes - 2 < (size_t)(end - p) ? s->bytes - 2 : (size_t)(end - p);
+            p += size;
+            s->bytes -= (uint32_t)size;
+        } else if (s->bytes) {
+            if (*p++ != (s->bytes == 2 ? '\r' : '\n')) return -1;
+            s->args -= --s->bytes == 0;
+        } else {
+            const uint8_t *body;
+            int64_t size;
+            enum line line = *p == '$' ? take_number(p + 1, end, &size, &body) : LINE_BAD;
+            if (line == LINE_PART) break;
+            if (line != LINE_WHOLE || size < 0 || size > RESP_BULK_MAX) return -1;
+            p = body;
+            s->bytes = (uint32_t)size + 2;
+        }
+    }
+    return p - in.data;
+}

@@ -55,4 +55,17 @@ void resp_args_deinit(struct resp_args *a);
 void resp_reset(struct resp_args *a);
 int64_t resp_parse(struct resp_args *a, struct bytes in);
 
+/* The state for discarding the rest of an array of bulk strings as it arrives. {0} is idle. */
+struct resp_skip {
+    uint32_t args;  /* arguments that have not ended */
+    uint32_t bytes; /* left of the current one, with its CR LF; 0 before its length */
+};
+
+/* Abandons the array for which resp_parse has returned 0 with a->expected set, and resets `a`.
+ * Returns the offset in that input at which resp_skip must begin. */
+[[nodiscard]] size_t resp_skip_begin(struct resp_skip *s, struct resp_args *a);
+/* Returns the number of bytes to discard from the start of `in`, or -1 if they are malformed. The
+ * request has ended once s->args is 0. Until then, at most 32 bytes of `in` remain. */
+[[nodiscard]] int64_t resp_skip(struct resp_skip *s, struct bytes in);
+
 #endif

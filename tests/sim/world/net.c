@@ -362,6 +362,7 @@ static void conn_free(struct conn *c)
     buf_deinit(&c->in);
     conn_count_kept(c);
     buf_deinit(&c->base.out);
+    io_conn_drop_queued(&c->base);
     mem_free(c);
 }
 
@@ -475,10 +476,12 @@ static void conn_flush(struct conn *c, bool all)
     struct pipe *p = &s->pipe[c->side];
     struct buf *out = &c->base.out;
 
-    if (!s->open || c->broken || out->size == 0) return;
+    if (!s->open || c->broken || !io_conn_backlog(&c->base)) return;
     size_t used = p->in_flight + p->arrived.size;
     size_t window = s->window + route_extra_window(pipe_route(p));
     size_t space = all ? SIZE_MAX : used < window ? window - used : 0;
+    /* One more byte than fits, so that a full socket differs from a wait for the turn. */
+    if (out->size <= space) io_conn_take_queued(&c->base, all ? SIZE_MAX : space - out->size + 1);
     size_t n =
         s->framed ? frames_send(p, buf_bytes(out), space) : (out->size < space ? out->size : space);
     if (!s->framed && n) pipe_send(p, (struct bytes){out->data, n});
@@ -497,12 +500,16 @@ static void conn_flush(struct conn *c, bool all)
 void net_flush(struct host *h)
 {
     struct list *at;
+    h->io.output_is_behind = false;
     while ((at = list_pop(&h->dirty))) {
         struct conn *c = LIST_OF(at, struct conn, in_dirty);
         c->base.dirty = false;
-        if (c->base.out.size > IO_OUT_HIGH) c->base.wants_drained = true;
+        size_t before = io_conn_backlog(&c->base);
+        if (before > IO_OUT_HIGH) c->base.wants_drained = true;
         if (c->stream) conn_flush(c, false);
-        if (c->base.wants_drained && c->base.out.size < IO_OUT_LOW) {
+        size_t backlog = io_conn_backlog(&c->base);
+        h->io.output_is_behind |= c->base.queue && backlog > IO_OUT_HIGH && backlog < before;
+        if (c->base.wants_drained && backlog < IO_OUT_LOW) {
             c->base.wants_drained = false;
             c->drain = true;
             conn_ready(c);
@@ -616,7 +623,7 @@ static void conn_finish(struct conn *c, int error)
 /* Wakes a sender with pending output after the receiver has freed window space. */
 static void window_opens(struct conn *sender)
 {
-    if (!sender || sender->broken || sender->base.out.size == 0 || sender->base.dirty) return;
+    if (!sender || sender->broken || !io_conn_backlog(&sender->base) || sender->base.dirty) return;
     net_dirty(sender->base.io, &sender->base);
     host_ready(conn_host(sender));
 }
@@ -631,7 +638,7 @@ static size_t conn_take(struct conn *c, size_t space)
     if (n > READ_MAX) n = READ_MAX;
     if (n == 0) return 0;
     buf_append(&c->in, p->arrived.data, n);
-    c->written_at_read = c->sent_bytes + c->base.out.size;
+    c->written_at_read = c->sent_bytes + io_conn_backlog(&c->base);
     conn_count_kept(c);
     buf_drop_front(&p->arrived, n);
     window_opens(c->stream->end[!c->side]);

@@ -398,31 +398,43 @@ void pubsub_peer_lost(struct peer *p)
 
 struct delivery {
     struct message message;
-    struct buf text;
+    struct buf head; /* the part of its encoding that depends on the topic; all of a small one */
+    struct buf body; /* the channel and payload of a large one, which all topics share */
+    struct push push;
     int64_t steps; /* matching steps left in this loop iteration */
 };
 
-static void deliver_to(void *ctx, struct topic *t)
+static void encode_for(struct delivery *d, const struct topic *t)
 {
     static const char *const word[] = {"message", "smessage", "pmessage"};
-    struct delivery *d = ctx;
-    struct reply out = {&d->text, 2};
-    if (list_empty(&t->subscriptions)) return;
-    buf_clear(&d->text);
+    struct reply out = {&d->head, 2};
+    buf_clear(&d->head);
     reply_push(&out, t->kind == TOPIC_PATTERN ? 4 : 3);
     reply_bulk_str(&out, word[t->kind]);
     if (t->kind == TOPIC_PATTERN) reply_bulk(&out, t->name);
-    reply_bulk(&out, d->message.channel);
-    reply_bulk(&out, d->message.payload);
+    if (d->message.channel.size + d->message.payload.size >= PUSH_BODY_BYTES_MIN)
+        out.out = &d->body;
+    if (!d->body.size) {
+        reply_bulk(&out, d->message.channel);
+        reply_bulk(&out, d->message.payload);
+    }
+    d->push.head = buf_bytes(&d->head);
+    d->push.body = buf_bytes(&d->body);
+}
+
+static void deliver_to(void *ctx, struct topic *t)
+{
+    struct delivery *d = ctx;
+    if (list_empty(&t->subscriptions)) return;
+    encode_for(d, t);
     LIST_FOR_EACH (struct subscription, s, &t->subscriptions, topic_link) {
         struct client *c = s->client;
         if (c->labels.on_sentinel_port) continue; /* it receives only Sentinel's events */
         /* RESP2 and RESP3 differ only in the first byte */
-        d->text.data[0] = c->version == 3 ? '>' : '*';
-        if (!c->user_id || notify_may_receive(c->user, &d->message))
-            subscription_push(s, buf_bytes(&d->text));
+        d->head.data[0] = c->version == 3 ? '>' : '*';
+        if (!c->user_id || notify_may_receive(c->user, &d->message)) subscription_push(s, &d->push);
     }
-    d->steps -= (int64_t)(t->local_count * (20 + d->text.size / 8));
+    d->steps -= (int64_t)(t->local_count * (20 + (d->head.size + d->body.size) / 8));
 }
 
 static void deliver(struct pubsub_bus *bus)
@@ -432,10 +444,14 @@ static void deliver(struct pubsub_bus *bus)
     struct delivery d = {.steps = ITERATION_STEPS_MAX};
     size_t began_at = bus->queue_at;
     while (d.steps > 0 && message_next(&r, &d.message) &&
-           topics_search(bus, &bus->delivery, &d.message, &d.steps, deliver_to, &d))
+           topics_search(bus, &bus->delivery, &d.message, &d.steps, deliver_to, &d)) {
         bus->queue_at = bus->queue.size - reader_remaining(&r);
+        if (d.body.size) push_end(&d.push), buf_clear(&d.body);
+    }
     bus->delivered_bytes += bus->queue_at - began_at;
-    buf_deinit(&d.text);
+    push_end(&d.push);
+    buf_deinit(&d.head);
+    buf_deinit(&d.body);
     buf_drop_consumed(&bus->queue, &bus->queue_at);
 }
 
@@ -602,9 +618,10 @@ bool pubsub_end_iteration(struct node *n)
     }
     bus->route_steps = ITERATION_STEPS_MAX;
     losses_end_iteration(n);
+    bool waits = bus->queue.size && push_must_wait(n);
     if (bus->queue.size) {
         io_set_activity(n->io, "delivering pub/sub messages", UINT32_MAX);
-        deliver(bus);
+        waits ? node_schedule_tick(n, n->now) : deliver(bus);
         bool lags = bus->queue.size - bus->queue_at > LAG_BYTES;
         bus->round_due |= lags != bus->lagging;
         bus->lagging = lags;
@@ -619,7 +636,7 @@ bool pubsub_end_iteration(struct node *n)
     bus->round_due = false;
     finish_synced_requests(n);
     n->pubsub.has_subscribers = bus->by_name.count > 0;
-    return bus->queue.size > 0;
+    return bus->queue.size > 0 && !waits;
 }
 
 /* ---- setup and teardown ---- */

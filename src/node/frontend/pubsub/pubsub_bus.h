@@ -189,7 +189,8 @@ bool subscriber_is_leaving(const struct client *c, uint64_t seq);
 void subscriber_finish_leaving(struct client *c, uint64_t seq);
 /* Sends an encoded message between the confirmations that begin and end the subscription. Closes
  * the client instead if it has too much unread output. */
-void subscription_push(struct subscription *s, struct bytes push);
+struct push;
+void subscription_push(struct subscription *s, struct push *push);
 /* Returns false while the subscription has had no message, and its confirmation waits for peers. */
 bool subscription_has_begun(const struct subscription *s);
 /* Returns one of the client's subscriptions, and a leaving one only if there is no other. The

@@ -227,9 +227,9 @@ void subscriber_finish_leaving(struct client *c, uint64_t seq)
     c->subscriber = NULL;
 }
 
-/* A message that must follow an unsent confirmation is appended to that reply. It takes the first
+/* A message that must follow an unsent confirmation waits for that reply. It takes the first
  * place that keeps the messages in order, because a pipelined UNSUBSCRIBE may follow. */
-void subscription_push(struct subscription *s, struct bytes push)
+void subscription_push(struct subscription *s, struct push *push)
 {
     struct client *c = s->client;
     struct subscriber *all = c->subscriber;
@@ -238,11 +238,8 @@ void subscription_push(struct subscription *s, struct bytes push)
     s->has_had_message = true;
     if (s->leaving && seq > s->last_seq) seq = s->last_seq;
     if (seq < c->replies.seq || c->exec_tail || c->replies.seq < c->pushes_after)
-        return client_push_or_close(c, push);
-    struct request *r = client_reply_at(c, (uint32_t)(seq - c->replies.seq))->request;
-    if (!client_admit_push(c, c->requests.bytes, push.size)) return;
-    buf_append_bytes(&r->reply, push);
-    client_charge_bytes(c, r, push.size);
+        return push_send(c, push);
+    push_send_after(c, seq, push);
 }
 
 bool subscription_has_begun(const struct subscription *s)

@@ -13,6 +13,7 @@
  * A node cannot forward invalidations that it does not receive. While any other node is
  * unreachable, it therefore invalidates its clients' whole caches once a second. */
 #include "node/frontend/client_bus.h"
+#include "node/core/memory_budget.h"
 #include "node/core/settings.h"
 #include "base/array.h"
 #include "base/hash.h"
@@ -25,6 +26,8 @@
 #define EVICT_MAX         10000        /* keys per loop iteration */
 #define FLUSH_INTERVAL_NS (1000 * MS)
 #define HELD_BYTES_MAX    (256u << 10) /* of the invalidations that wait for one reply */
+/* If memory is short, an invalidation of all keys replaces a longer one. */
+constexpr size_t SHORT_KEYS_BYTES = 128;
 
 /* The sequence numbers that follow the replies to a client's first and last read of a key. */
 struct reads {
@@ -65,11 +68,12 @@ void tracking_push(struct client *to, bool redirected, uint32_t count, struct by
 {
     SCOPED_BUF text = {0};
     if (to->needs_auth || (to->version == 2 && !(redirected && to->subscriber))) return;
+    /* Invalidations cannot wait for memory, and may differ for each client. */
+    if (keys.size > SHORT_KEYS_BYTES && budget_is_exceeded(to->node)) count = 0, keys.size = 0;
     put_invalidation((struct reply){&text, to->version}, count, keys);
-    if (to->version == 2)
-        subscription_push(subscriber_any(to), buf_bytes(&text));
-    else
-        client_push_or_close(to, buf_bytes(&text));
+    struct push push = push_of_repeated(to->node, buf_bytes(&text));
+    to->version == 2 ? subscription_push(subscriber_any(to), &push) : push_send(to, &push);
+    push_end(&push);
 }
 
 void tracking_report_broken(struct tracker *t)
@@ -81,7 +85,7 @@ void tracking_report_broken(struct tracker *t)
     reply_push(&out, 2);
     reply_bulk_str(&out, "tracking-redir-broken");
     reply_i64(&out, (int64_t)t->redirect);
-    client_push_or_close(t->client, buf_bytes(&text));
+    push_send_text(t->client, buf_bytes(&text));
 }
 
 /* Sends the batch on the tracker's own connection, directly after the replies below `seq`. */
@@ -89,17 +93,18 @@ static void push_batch_at(struct tracker *t, uint64_t seq)
 {
     struct client *c = t->client;
     if (seq <= c->replies.seq) return tracking_push(c, false, t->batched, buf_bytes(&t->batch));
-    if (!client_admit_push(c, t->held_bytes + t->batch.size, 0)) return;
     struct buf *held = map_get(&t->held, seq);
     if (!held) map_put(&t->held, seq, held = mem_zalloc(sizeof *held));
     t->held_bytes -= held->size;
     put_invalidation((struct reply){held, 3}, t->batched, buf_bytes(&t->batch));
-    if (held->size >
-        HELD_BYTES_MAX) { /* XREAD may block for days, so invalidate all keys instead */
-        buf_clear(held);
+    /* XREAD may block for days, so invalidate all keys instead. */
+    if (held->size > HELD_BYTES_MAX ||
+        (held->size > SHORT_KEYS_BYTES && !budget_available(c->node))) {
+        buf_deinit(held);
         put_invalidation((struct reply){held, 3}, 0, (struct bytes){0});
     }
     t->held_bytes += held->size;
+    (void)push_admit(c, t->held_bytes, 0);
 }
 
 void tracking_on_reply_sent(struct client *c)
@@ -108,7 +113,7 @@ void tracking_on_reply_sent(struct client *c)
     struct buf *held = t->held.count ? map_remove(&t->held, c->replies.seq) : NULL;
     if (!held) return;
     t->held_bytes -= held->size;
-    if (c->version == 3 && !c->needs_auth) client_push_or_close(c, buf_bytes(held));
+    if (c->version == 3 && !c->needs_auth) push_send_text(c, buf_bytes(held));
     buf_deinit(held);
     mem_free(held);
 }
@@ -218,11 +223,15 @@ void tracking_invalidate(struct node *n, struct bytes keys)
         struct tracked *k = map_get(&all->keys, hash);
         all->written_at[hash % TRACKING_RECENT_WRITES] = n->now;
         if (k) invalidate_key(n, k, writer);
-        LIST_FOR_EACH (struct tracker, tracker, &all->broadcast, link)
-            broadcast(tracker, key, writer);
     }
-    LIST_FOR_EACH (struct tracker, tracker, &all->broadcast, link)
-        if (tracker->batched) send_invalidation(tracker);
+    /* One client at a time, so that only one batch exists. */
+    LIST_FOR_EACH (struct tracker, t, &all->broadcast, link) {
+        for (r = reader_of(keys); reader_remaining(&r) && !r.bad;) {
+            uint64_t writer = reader_u64(&r);
+            broadcast(t, reader_blob(&r), writer);
+        }
+        if (t->batched) send_invalidation(t);
+    }
 }
 
 static bool is_too_large(const struct node *n)
