@@ -8,6 +8,7 @@
 #define SYNOD_TESTS_NODE_CLUSTER_H
 
 #include "test.h"
+#include "node/node_inspect.h"
 
 #include "base/buf.h"
 #include "node/cluster/restored.h"

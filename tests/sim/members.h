@@ -6,6 +6,7 @@
 #define SYNOD_SIM_MEMBERS_H
 
 #include "base/assert.h"
+#include "node/node_inspect.h"
 #include "base/hash.h"
 #include "base/list.h"
 #include "base/mem.h"

@@ -15,6 +15,7 @@
  * until COMMIT, ROLLBACK or RESET. The server aborts its transaction if it rejects a command, if
  * the locks are lost, or at the timeout. An aborted session rejects all commands on keys. */
 #include "base/array.h"
+#include "node/core/node_view.h"
 #include "base/mem.h"
 #include "node/core/settings.h"
 #include "node/coordinator/txn_coordinator.h"

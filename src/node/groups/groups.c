@@ -261,3 +261,14 @@ void outboxes_turn(struct node *n)
             *at = g->leadership.outbox.next_busy;
     }
 }
+
+bool node_may_lead_unseen(const struct node *n, uint16_t id)
+{
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        const struct group *g = n->group[i];
+        if (paxos_config_member(&g->row.config, id) >= 0 && g->row.slot_lo < g->row.slot_hi &&
+            n->slot_group[g->row.slot_lo] == g->id && !group_leader_is_reachable(g))
+            return true;
+    }
+    return false;
+}

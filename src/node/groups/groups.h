@@ -129,5 +129,8 @@ void scrub_tick(struct node *n);
 void shadows_init(struct node *n);
 void shadows_free(struct node *n);
 void shadows_tick(struct node *n);
+/* Returns true if node `id` is a member of a group without a reachable leader. A node that seems
+ * dead may then only be cut off, together with the majority of that group. */
+[[nodiscard]] bool node_may_lead_unseen(const struct node *n, uint16_t id);
 
 #endif

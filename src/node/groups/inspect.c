@@ -1,5 +1,6 @@
 /* Read-only access to a node's state for tests and checkers (node.h). */
 #include "node/groups/groups.h"
+#include "node/node_inspect.h"
 #include "base/assert.h"
 #include "redis/encoding/object.h"
 

@@ -1,4 +1,5 @@
 #include "node/replica/background.h"
+#include "node/core/node_view.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/replica/leader_hooks.h"

@@ -1,6 +1,7 @@
 /* Evaluates a command on a replica. The leader evaluates over all pending writes. A follower read
  * sees only applied entries. */
 #include "node/replica/hot_session.h"
+#include "node/core/node_view.h"
 #include "base/assert.h"
 #include "node/core/evaluation.h"
 #include "redis/command/database.h"

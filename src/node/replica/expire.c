@@ -1,4 +1,5 @@
 #include "node/replica/expire.h"
+#include "node/core/node_view.h"
 #include "node/replica/replica.h"
 #include "base/mem.h"
 #include "redis/encoding/string_value.h"

@@ -138,17 +138,6 @@ bool group_leader_is_reachable(const struct group *g)
     return group_has_majority(g) || (p && map_get(&p->watch.leads, g->id));
 }
 
-bool node_may_lead_unseen(const struct node *n, uint16_t id)
-{
-    for (uint32_t i = 0; i < n->group_count; i++) {
-        const struct group *g = n->group[i];
-        if (paxos_config_member(&g->row.config, id) >= 0 && g->row.slot_lo < g->row.slot_hi &&
-            n->slot_group[g->row.slot_lo] == g->id && !group_leader_is_reachable(g))
-            return true;
-    }
-    return false;
-}
-
 bool group_serves(const struct group *g)
 {
     return g->leading && !g->broken && g->rebuild.suspect != REPLICA_LOST;

@@ -279,9 +279,6 @@ uint16_t group_leader_node(const struct group *g); /* 0: unknown */
 void group_note_leader_claim(struct group *g, uint16_t node);
 /* Returns true if this node leads the group or is in contact with its last known leader. */
 bool group_leader_is_reachable(const struct group *g);
-/* Returns true if node `id` is a member of a group without a reachable leader. A node that seems
- * dead may then only be cut off, together with the majority of that group. */
-[[nodiscard]] bool node_may_lead_unseen(const struct node *n, uint16_t id);
 /* Returns this replica's record of the progress of the group's replica on another node, and creates
  * the record if needed. Returns NULL if `node` is this node or is not a member, or if the table of
  * records is full. */

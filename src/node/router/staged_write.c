@@ -7,6 +7,7 @@
  * of equal length follows, which leaves them half of the disk's time. Staged data is invisible
  * until the command runs. After a change of leader or group, staging starts over. */
 #include "base/mem.h"
+#include "node/core/node_view.h"
 #include "node/replica/background.h"
 #include "node/router/request.h"
 #include "redis/encoding/string_value.h"
