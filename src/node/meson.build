@@ -8,7 +8,6 @@ node_sources = files(
   'wire/refusal.c',
   'wire/wire.c',
   'core/clock.c',
-  'core/clock_hold.c',
   'core/commit_clock.c',
   'core/core.c',
   'core/event_log.c',

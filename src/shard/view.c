@@ -10,7 +10,6 @@
 #include "shard/lookahead.h"
 #include "shard/shard.h"
 
-#include <stdatomic.h>
 #include <stdlib.h>
 
 /* Including superseded writes, the effects may be this many times effects_max. */
@@ -68,22 +67,9 @@ int64_t view_unix_ms_at(int64_t now_ms, int64_t wall_ms)
 int64_t view_time_from_unix(const struct view *v, int64_t unix_ms)
 {
     int64_t today_ms = view_unix_ms(v);
-    int64_t skip_ms = time_hold_skip_ms(v->hold, v->now_ms);
-    if (unix_ms <= 0) return unix_ms;
-    if (unix_ms <= today_ms) return unix_ms > skip_ms ? unix_ms - skip_ms : 1;
-    int64_t ahead_ms =
-        v->now_ms + skip_ms - today_ms - (unix_ms - today_ms) / VIEW_CATCH_UP_DIVISOR;
-    int64_t end_ms = (ahead_ms > 0 ? unix_ms + ahead_ms : unix_ms) - skip_ms;
-    return time_hold_to_stored(v->hold, v->now_ms, end_ms);
-}
-
-int64_t view_time_from_ttl(const struct view *v, int64_t end_ms)
-{
-    end_ms = time_hold_to_stored(v->hold, v->now_ms, end_ms);
-    int64_t latest_ms = v->lifetimes_end_ms ? *v->lifetimes_end_ms : INT64_MAX;
-    while (end_ms > latest_ms)
-        if (atomic_compare_exchange_weak(v->lifetimes_end_ms, &latest_ms, end_ms)) break;
-    return end_ms;
+    if (unix_ms <= today_ms) return unix_ms;
+    int64_t ahead_ms = v->now_ms - today_ms - (unix_ms - today_ms) / VIEW_CATCH_UP_DIVISOR;
+    return ahead_ms > 0 ? unix_ms + ahead_ms : unix_ms;
 }
 
 void view_begin(struct view *v, const struct view_source *source, int64_t now_ms,
@@ -93,8 +79,6 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->now_ms = now_ms;
     v->wall_ms = 0;
     v->may_lag = false;
-    v->hold = (struct time_hold){};
-    v->lifetimes_end_ms = nullptr;
     v->lifetime = (struct view_lifetime){.until_ms = INT64_MAX};
     v->keys = 0;
     v->db = 0;

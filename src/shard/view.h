@@ -40,7 +40,6 @@
 #include "base/prng.h"
 #include "ring/colocation.h"
 #include "shard/key_counts.h"
-#include "shard/time_hold.h"
 
 enum view_result { VIEW_FOUND, VIEW_ABSENT, VIEW_MISS };
 
@@ -314,8 +313,6 @@ struct view {
     /* now_ms may be far behind the time of day, because the node doubts wall_ms, or because the
      * group's time stands still until a database snapshot is proposed. */
     bool may_lag;
-    struct time_hold hold;             /* None after view_begin. */
-    _Atomic int64_t *lifetimes_end_ms; /* For view_time_from_ttl; NULL after view_begin. */
     struct view_lifetime lifetime;
     uint8_t db; /* The selected Redis database (redis/command/database.h); 0 after view_begin. */
     uint8_t databases;    /* The number of databases; the maximum after view_begin. */
@@ -635,25 +632,21 @@ static inline int64_t view_expiry_ms(const struct view *v)
 /* Good clocks never differ by this much, so a group's time that is further ahead of the node's time
  * shows that the clocks were wrong. */
 #define VIEW_TIME_AHEAD_MS_MAX 3000
-/* Returns the time of day as clients know it. That is now_ms without a hold, unless it is more
- * than VIEW_TIME_AHEAD_MS_MAX ahead of the node's time. */
+/* Returns the time of day as clients know it. That is now_ms, unless now_ms is more than
+ * VIEW_TIME_AHEAD_MS_MAX ahead of the node's time. */
 int64_t view_unix_ms_at(int64_t now_ms, int64_t wall_ms);
 static inline int64_t view_unix_ms(const struct view *v)
 {
-    return view_unix_ms_at(v->now_ms + time_hold_skip_ms(v->hold, v->now_ms), v->wall_ms);
+    return view_unix_ms_at(v->now_ms, v->wall_ms);
 }
 /* Returns the time from which a new relative expiry time counts. If the group's time lags, it jumps
  * ahead once the clock is confirmed, and that must not end the lifetime. */
 static inline int64_t view_ttl_base_ms(const struct view *v)
 {
-    int64_t clock_ms = v->wall_ms - time_hold_skip_ms(v->hold, v->now_ms);
-    return v->may_lag && clock_ms > v->now_ms ? clock_ms : v->now_ms;
+    return v->may_lag && v->wall_ms > v->now_ms ? v->wall_ms : v->now_ms;
 }
-/* Returns the expiry time to store for a lifetime that ends at `end_ms`, counted from
- * view_ttl_base_ms. Raises *lifetimes_end_ms to it, so that a step of the clock spares it. */
-int64_t view_time_from_ttl(const struct view *v, int64_t end_ms);
 /* Converts a client's absolute expiry time to the time that the group will have at that moment. The
- * result is `unix_ms` unless the group's time is ahead or held. */
+ * result is `unix_ms` unless the group's time is ahead, and is never lower. */
 int64_t view_time_from_unix(const struct view *v, int64_t unix_ms);
 /* Records that the evaluation has read data that is live until Unix time `ms`. */
 static inline void view_note_lifetime(struct view *v, int64_t ms)

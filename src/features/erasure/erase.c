@@ -148,7 +148,6 @@ static void add_hold(struct inquiry *q, enum erase_hold_kind kind, int64_t since
 {
     since_ms = hold_time_of_day(q, kind, since_ms);
     bool matters = since_ms < q->query.began_ms || kind == HOLD_TOKEN;
-    if (kind == HOLD_TOKEN) until_ms += time_hold_skip_ms(q->view->hold, until_ms);
     erase_hold_add(&q->hold[kind],
                    (struct erase_hold){matters, since_ms, time_of_day(q->view, until_ms)});
 }

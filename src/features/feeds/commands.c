@@ -248,7 +248,7 @@ static void feed_copy(struct view *v, const struct cmd_args *a, struct reply *ou
     size_t bytes_max = (uint64_t)n[2] < v->memory_max / 8 ? (size_t)n[2] : v->memory_max / 8;
     size_t expected = o.live_bytes < bytes_max || o.type == OBJECT_JSON ? o.live_bytes : bytes_max;
     if (!view_work(v, expected * COPY_BYTE_NS)) return;
-    struct redo_source source = {v, &o, v->now_ms, v->wall_ms, v->hold};
+    struct redo_source source = {v, &o, v->now_ms, v->wall_ms};
     v->now_ms = 0;
     uint64_t next = redo_put_value(&source, (uint64_t)n[1], bytes_max, &log);
     v->now_ms = source.now_ms;

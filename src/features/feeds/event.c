@@ -199,7 +199,7 @@ static void put_field_expiry(const struct change *c, struct bytes borrowed_name)
     char text[REPLY_I64_MAX];
     int64_t ms;
     if (fields_expiry(c->view, &c->object, buf_bytes(&name), &ms) != VIEW_FOUND || ms < 0) return;
-    ms = expiry_time_to_unix_at(c->builder->hold, c->now_ms, c->builder->wall_ms, ms);
+    ms = expiry_time_to_unix_at(c->now_ms, c->builder->wall_ms, ms);
     put_field_name(&c->builder->fields, '@', buf_bytes(&name));
     buf_blob(&c->builder->fields, bytes_of(text, reply_format_i64(text, ms)));
 }
@@ -333,7 +333,7 @@ static bool redo_field_edits(const struct change *c, const struct redo_source *s
 static void report_commands(struct change *c)
 {
     struct feed_builder *b = c->builder;
-    struct redo_source source = {c->view, &c->object, c->now_ms, b->wall_ms, b->hold};
+    struct redo_source source = {c->view, &c->object, c->now_ms, b->wall_ms};
     size_t room = c->bytes_max / 4 > b->rows.size ? c->bytes_max / 4 - b->rows.size : 0;
     bool is_whole =
              c->replaced || c->undescribed || !(c->object.objid || is_edit_of_packed_hash(c)),
@@ -493,8 +493,7 @@ static bool change_open(struct change *c, const struct feed_note *note)
     enum view_result found = view_get(c->view, note->row, &value);
     bool valid = found != VIEW_FOUND || object_decode_value(value, &c->object);
     ASSERT(valid);
-    c->expire_ms = expiry_time_to_unix_at(c->builder->hold, c->now_ms, c->builder->wall_ms,
-                                          c->object.expire_ms);
+    c->expire_ms = expiry_time_to_unix_at(c->now_ms, c->builder->wall_ms, c->object.expire_ms);
     c->fields_expire = fields_may_expire(c->view, &c->object);
     return found != VIEW_MISS;
 }

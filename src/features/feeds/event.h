@@ -98,7 +98,6 @@ struct feed_builder {
     uint32_t feeds;
     uint32_t group;            /* input: part of the id of a single-group transaction */
     int64_t wall_ms;           /* input: the node's time of day */
-    struct time_hold hold;     /* input: that of the node */
     int64_t time_ms;           /* input: the time of the events */
     struct feed_position next; /* input and output: the position of the next event */
     struct buf rows;           /* output: the key and the value of each row, as blobs */

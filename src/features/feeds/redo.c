@@ -22,7 +22,7 @@ struct part {
 
 static int64_t unix_ms(const struct redo_source *s, int64_t stored_ms)
 {
-    return expiry_time_to_unix_at(s->hold, s->now_ms, s->wall_ms, stored_ms);
+    return expiry_time_to_unix_at(s->now_ms, s->wall_ms, stored_ms);
 }
 
 void redo_put_expiry(const struct redo_source *s, struct buf *out)

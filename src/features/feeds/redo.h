@@ -14,7 +14,6 @@ struct redo_source {
     struct view *view; /* its now_ms must be 0, so that expired fields are visible */
     const struct object *object;
     int64_t now_ms, wall_ms;
-    struct time_hold hold;
 };
 
 /* Appends the commands that replace the key, including its expiry time, to the redo log `out`.

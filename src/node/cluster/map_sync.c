@@ -449,7 +449,6 @@ static struct buf file_contents(struct node *n)
     buf_u64(&file, hash64(buf_bytes(&rows), n->identity.cluster));
     buf_append_bytes(&file, buf_bytes(&rows));
     file_edits_put_record(n, &file);
-    clock_hold_put_record(n, &file);
     buf_deinit(&rows);
     return file;
 }
@@ -496,10 +495,9 @@ static void load_rows(struct node *n, struct bytes file)
     struct reader r = reader_of(rows);
     struct ring_row row;
     if (rows.size) {
-        struct reader records =
+        struct reader record =
             reader_of(bytes_of(rows.data + rows.size, file.size - RING_HEAD - rows.size));
-        file_edits_load_record(n, &records);
-        clock_hold_load_record(n, &records);
+        file_edits_load_record(n, &record);
     }
     while (reader_remaining(&r)) {
         struct bytes one = reader_blob(&r);

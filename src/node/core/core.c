@@ -56,7 +56,6 @@ void node_set_wall_ms(struct node *n, int64_t clock_ms)
     int64_t data_ms = commit_clock_expiry_ms(&n->commit_clock, 0, n->now);
     n->wall_ms = clock_time_of_day(&n->clock, (int64_t)(n->now / MS), clock_ms,
                                    data_ms - n->identity.data_ahead_ms);
-    clock_hold_update(n);
 }
 
 int64_t node_clock_offset_ms(const struct node *n)

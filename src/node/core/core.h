@@ -12,7 +12,6 @@
 #include "base/map.h"
 #include "base/prng.h"
 #include "node/core/clock.h"
-#include "node/core/clock_hold.h"
 #include "node/core/commit_clock.h"
 #include "node/core/group_log.h"
 #include "node/core/node_modules.h"
@@ -67,7 +66,6 @@ struct node {
     uint64_t now;    /* monotonic ns at the start of this iteration or handler */
     int64_t wall_ms; /* Unix time in ms (node_set_wall_ms) */
     struct clock clock;
-    struct clock_hold clock_hold;
     struct commit_clock commit_clock;
     struct timer_heap timers; /* the heap of all timers */
     struct prng random;

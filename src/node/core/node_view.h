@@ -14,8 +14,6 @@ static inline void node_prepare_view(const struct node *n, uint32_t user_id, str
     v->user = users_by_request_id(n->access.users, user_id);
     if (!v->wall_ms) v->wall_ms = n->wall_ms;
     v->may_lag |= node_doubts_clock(n);
-    v->hold = n->clock_hold.current;
-    v->lifetimes_end_ms = (_Atomic int64_t *)&n->clock_hold.lifetimes_end_ms;
     v->cluster_version = node_cluster_version(n);
     v->group_effects_max = n->replicas.effects_max;
     v->colocation = &n->identity.colocation;

@@ -266,7 +266,6 @@ static void stream_overlay(struct snapshot_stream *s)
     view_begin(&s->view, &(struct view_source){source_get, source_range, s, source_occupied},
                p->now_ms, 0, OVERLAY_OBJID_FIRST, p->slot_lo, p->slot_hi);
     s->view.wall_ms = p->wall_ms;
-    s->view.hold = p->hold;
     s->failed = !db_snapshot_apply_prepared(&s->view, buf_bytes(&p->transactions));
 }
 

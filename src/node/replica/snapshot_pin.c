@@ -96,7 +96,6 @@ static void pin_add(struct group *g, const struct effect *e)
                       .slot_hi = s->slot_hi,
                       .now_ms = s->entry_ms,
                       .wall_ms = n->wall_ms,
-                      .hold = n->clock_hold.current,
                       .state = layers_pin_new(s->layers),
                       .small_dbs = find_small_dbs(&s->key_counts)};
     for (int i = 0; i < g->config.count; i++) {

@@ -11,9 +11,8 @@ struct pin {
     uint64_t snapshot_id, position, expires_at;
     uint64_t listed_by; /* if group 0 has no row for the snapshot after this time, none will come */
     uint16_t slot_lo, slot_hi;
-    int64_t now_ms;        /* the SNAP entry's time, so that all replicas agree on expired keys */
-    int64_t wall_ms;       /* this node's time of day when it applied that entry */
-    struct time_hold hold; /* likewise */
+    int64_t now_ms;  /* the SNAP entry's time, so that all replicas agree on expired keys */
+    int64_t wall_ms; /* this node's time of day when it applied that entry */
     struct layers_pin *state;
     struct occupancy occupancy;
     uint64_t small_dbs; /* the databases that have a small part of the state's bytes */

@@ -110,7 +110,6 @@ int64_t group_time_ms(struct group *g)
     int64_t passed = (int64_t)((n->now - g->leadership.time_at) / MS);
     int64_t t = g->leadership.time_ms + passed - passed / VIEW_CATCH_UP_DIVISOR;
     int64_t lowest_ms = commit_clock_expiry_ms(&n->commit_clock, node_trusted_ms(n), n->now);
-    lowest_ms = time_hold_apply(n->clock_hold.current, lowest_ms);
     if (t >= lowest_ms && t >= g->shard->now_ms) return t;
     t = lowest_ms > g->shard->now_ms ? lowest_ms : g->shard->now_ms;
     g->leadership.time_ms = t;

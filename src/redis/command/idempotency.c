@@ -191,10 +191,9 @@ static uint64_t owner_of(const struct view *v)
 static bool completion_begin(struct view *v, struct token_lifetime lifetime, bool adds_data,
                              uint64_t hash, struct completion *k)
 {
-    int64_t from_ms = view_ttl_base_ms(v),
-            last_ms = time_hold_to_stored(v->hold, v->now_ms, from_ms + IDEMPOTENCY_TTL_MS);
-    int64_t end_ms = lifetime.is_deadline ? view_time_from_unix(v, lifetime.ms)
-                                          : view_time_from_ttl(v, from_ms + lifetime.ms);
+    int64_t from_ms = view_ttl_base_ms(v), last_ms = from_ms + IDEMPOTENCY_TTL_MS;
+    int64_t end_ms =
+        lifetime.is_deadline ? view_time_from_unix(v, lifetime.ms) : from_ms + lifetime.ms;
     enum token_room needed = adds_data ? TOKEN_ROOM_ALL : TOKEN_ROOM_DELETES;
     if (v->now_ms > end_ms)
         view_refuse(v, VIEW_TOKEN_EXPIRED);

@@ -72,9 +72,7 @@ void completion_put(struct view *v, struct bytes row, const struct completion *k
     buf_append_bytes(&value, k->reply);
     view_put(v, row, buf_bytes(&value));
     buf_clear(&value);
-    /* The two times show the token's lifetime, so both must be on the same side of a hold. */
-    int64_t skip_ms = k->expire_ms > v->hold.until_ms ? time_hold_skip_ms(v->hold, v->now_ms) : 0;
-    if (has_data(k)) buf_u64(&value, (uint64_t)(view_ttl_base_ms(v) + skip_ms));
+    if (has_data(k)) buf_u64(&value, (uint64_t)view_ttl_base_ms(v));
     index_key(row, k, &index);
     view_put(v, buf_bytes(&index), buf_bytes(&value));
 }

@@ -172,7 +172,7 @@ static void restore(struct view *v, const struct restore_args *r, struct object 
     struct bytes key = o->key, commands = bytes_of(r->payload.data + 1, r->payload.size - 1);
     int64_t expire_ms = !r->ttl       ? -1
                         : r->absolute ? view_time_from_unix(v, r->ttl)
-                                      : view_time_from_ttl(v, view_ttl_base_ms(v) + r->ttl);
+                                      : view_ttl_base_ms(v) + r->ttl;
     uint8_t old_type = o->type;
     object_delete(v, o);
     if (expire_ms < 0 || expire_ms >= view_expiry_ms(v)) {

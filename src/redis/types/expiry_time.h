@@ -10,13 +10,9 @@
 /* Returns the Unix time at which the group's time reaches `stored_ms`, if that time is `now_ms`
  * when the node's clock reads `wall_ms`. This inverts view_time_from_unix to within a few
  * milliseconds, and keeps the order of times. The result is `stored_ms` if that is negative, or if
- * the group's time is neither ahead nor held. */
-static inline int64_t expiry_time_to_unix_at(struct time_hold hold, int64_t now_ms, int64_t wall_ms,
-                                             int64_t stored_ms)
+ * the group's time is not ahead. */
+static inline int64_t expiry_time_to_unix_at(int64_t now_ms, int64_t wall_ms, int64_t stored_ms)
 {
-    int64_t skip_ms = time_hold_skip_ms(hold, now_ms);
-    if (stored_ms >= 0) stored_ms = time_hold_from_stored(hold, now_ms, stored_ms) + skip_ms;
-    now_ms += skip_ms;
     int64_t today_ms = view_unix_ms_at(now_ms, wall_ms);
     if (stored_ms <= today_ms) return stored_ms;
     if (stored_ms <= now_ms) return today_ms;
@@ -27,7 +23,7 @@ static inline int64_t expiry_time_to_unix_at(struct time_hold hold, int64_t now_
 /* Does the same for the times of a view. */
 static inline int64_t expiry_time_to_unix(const struct view *v, int64_t stored_ms)
 {
-    return expiry_time_to_unix_at(v->hold, v->now_ms, v->wall_ms, stored_ms);
+    return expiry_time_to_unix_at(v->now_ms, v->wall_ms, stored_ms);
 }
 
 #endif

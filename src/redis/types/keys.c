@@ -120,7 +120,7 @@ static void expire(struct view *v, const struct cmd_args *a, struct reply *out, 
     if (__builtin_mul_overflow(when, unit_ms, &when) ||
         __builtin_add_overflow(when, base_ms, &when))
         return reply_errorf(out, ERR_EXPIRE, name);
-    when = base_ms ? view_time_from_ttl(v, when) : view_time_from_unix(v, when);
+    if (!base_ms) when = view_time_from_unix(v, when);
     if (object_get(v, a->v[1], &o) == OBJECT_MISSED) return;
     if (o.type == OBJECT_NONE || !expire_allowed(options, o.expire_ms, when))
         return reply_i64(out, 0);
@@ -161,8 +161,7 @@ static void ttl(struct view *v, const struct cmd_args *a, struct reply *out, int
     if (object_peek(v, a->v[1], &o) == OBJECT_MISSED) return;
     if (o.type == OBJECT_NONE) return reply_i64(out, -2);
     if (o.expire_ms < 0) return reply_i64(out, -1);
-    int64_t ms = base_ms ? time_hold_from_stored(v->hold, base_ms, o.expire_ms)
-                         : expiry_time_to_unix(v, o.expire_ms);
+    int64_t ms = base_ms ? o.expire_ms : expiry_time_to_unix(v, o.expire_ms);
     int64_t left = ms > base_ms ? ms - base_ms : 0;
     reply_i64(out, left / unit_ms + (left % unit_ms >= 500));
 }

@@ -77,7 +77,7 @@ bool set_options_expiry(const struct view *v, const struct set_options *o, const
         reply_errorf(out, ERR_EXPIRE, command);
         return false;
     }
-    *ms = relative ? view_time_from_ttl(v, t) : view_time_from_unix(v, t);
+    *ms = relative ? t : view_time_from_unix(v, t);
     return true;
 }
 

@@ -499,7 +499,7 @@ TEST(a_token_loses_its_reply_after_a_minute_and_stays)
 TEST(a_token_with_a_short_lifetime_holds_the_time_back_until_it_expires)
 {
     struct fixture t;
-    fixture_init(&t, 3, 2); /* at a single node, a step of the clock ages no token */
+    fixture_init(&t, 1, 2);
     must(&t, "SET k " SECRET);
     must(&t, "IDEMPOTENT t1 PX 3600000 GETDEL k");
     request(&t, "SYNOD ERASE");

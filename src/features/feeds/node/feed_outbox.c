@@ -230,7 +230,6 @@ static void derive_events(struct feed_outbox *o, struct view *v, enum derive_mod
     uint32_t recording = 0, full = 0;
     b->feeds = 0;
     b->wall_ms = o->node->wall_ms;
-    b->hold = o->node->clock_hold.current;
     b->time_ms = v->changes.txn_ms ? v->changes.txn_ms : group_commit_ms(o->group);
     for (const struct feed_queue *q = o->queue; q < o->queue + FEEDS_MAX; q++) {
         if (!is_recording(q)) continue;

@@ -133,8 +133,7 @@ void transaction_open_view(struct transaction *t)
 void transaction_set_view_time(const struct transaction *t, struct view *v)
 {
     if (t->interactive.time_fixed) return;
-    v->now_ms =
-        t->now_ms ? t->now_ms : time_hold_apply(t->node->clock_hold.current, t->node->wall_ms);
+    v->now_ms = t->now_ms ? t->now_ms : t->node->wall_ms;
     v->wall_ms = t->node->wall_ms;
     v->lifetime.until_ms = INT64_MAX;
     v->lifetime.tracked = t->kind == TXN_KIND_INTERACTIVE || t->eval.script;
@@ -346,8 +345,7 @@ void transaction_advance_time(struct transaction *t)
     const struct node *n = t->node;
     io_set_activity(n->io, t->r->command->name, UINT32_MAX);
     bool trusted = n->clock.trust != CLOCK_UNCONFIRMED;
-    int64_t now_ms = time_hold_apply(n->clock_hold.current, n->wall_ms);
-    if (trusted && now_ms > t->now_ms && !t->keeps_time) t->now_ms = now_ms;
+    if (trusted && n->wall_ms > t->now_ms && !t->keeps_time) t->now_ms = n->wall_ms;
 }
 
 void transaction_evaluate(struct transaction *t)
