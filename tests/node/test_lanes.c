@@ -463,22 +463,26 @@ TEST(another_lane_becomes_the_master_for_sentinel_if_the_only_lane_0_is_removed)
 
 /* ---- L3: stopping ---- */
 
-/* The client's pool may be in a transaction at another lane. */
-TEST(only_a_host_with_a_single_lane_hands_off_its_clients)
+TEST(a_stopping_lane_sends_its_clients_to_other_hosts)
 {
-    for (uint32_t node = 1; node <= 2; node++) {
-        struct cluster c;
-        start(&c, "ab", "aa", 1);
-        struct client *k = client_open(&c, node);
-        client_sendf(k, "HELLO 3\r\nCLIENT MAINT_NOTIFICATIONS ON");
-        cluster_run(&c, 50);
-        world_enter(c.w, node);
-        (void)node_stop(c.member[node].node);
-        world_leave(c.w, node);
-        cluster_run(&c, 50);
-        assert_int_equal(bytes_glob(BYTES("*MOVING*"), buf_bytes(&k->got), false), node == 1);
-        cluster_deinit(&c);
+    struct cluster c;
+    struct client *k[4];
+    SCOPED_BUF storage = {0};
+    start(&c, "ab", "aa", 1);
+    for (int i = 0; i < 4; i++) {
+        k[i] = client_open(&c, 2);
+        client_sendf(k[i], "HELLO 3");
+        (void)client_reply(k[i], &storage);
+        client_check(k[i], "CLIENT SETINFO LIB-NAME ioredis", "+OK\r\n");
+        client_check(k[i], "CLIENT MAINT_NOTIFICATIONS ON", "+OK\r\n");
     }
+    world_enter(c.w, 2);
+    (void)node_stop(c.member[2].node);
+    world_leave(c.w, 2);
+    for (int i = 0; i < 4; i++)
+        assert_true(
+            bytes_glob(BYTES("*MOVING*10.0.0.2:7000*"), client_reply(k[i], &storage), false));
+    cluster_deinit(&c);
 }
 
 /* ---- L4: one disk ---- */

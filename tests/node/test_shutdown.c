@@ -24,8 +24,10 @@ static bool has(const struct client *k, const char *pattern)
 static struct client *mover(struct cluster *c, const char *then)
 {
     struct client *k = client_open(c, 0);
-    client_sendf(
-        k, "HELLO 3\r\nCLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type external-ip\r\n%s", then);
+    client_sendf(k,
+                 "HELLO 3\r\nCLIENT SETINFO LIB-NAME node-redis(app)\r\n"
+                 "CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type external-ip\r\n%s",
+                 then);
     cluster_run(c, 100);
     return k;
 }
@@ -35,9 +37,14 @@ TEST(moving_is_pushed_only_to_clients_that_opted_in_and_have_no_session_state)
     struct cluster c;
     cluster_init(&c, 3, 4, 3);
     struct client *moves = mover(&c, "PING"), *plain = client_open(&c, 0);
-    struct client *stays[] = {mover(&c, "SELECT 1"), mover(&c, "SUBSCRIBE c"),
-                              mover(&c, "SELECT 1\r\nBEGIN"),
-                              mover(&c, "CLIENT MAINT_NOTIFICATIONS OFF"), plain};
+    struct client *stays[] = {mover(&c, "SELECT 1"),
+                              mover(&c, "SUBSCRIBE c"),
+                              mover(&c, "WATCH a"),
+                              mover(&c, "MULTI"),
+                              mover(&c, "BEGIN"),
+                              mover(&c, "CLIENT SETINFO LIB-NAME redis-py"),
+                              mover(&c, "CLIENT MAINT_NOTIFICATIONS OFF"),
+                              plain};
     client_check(plain, "CLIENT MAINT_NOTIFICATIONS ON",
                  "-ERR CLIENT MAINT_NOTIFICATIONS needs RESP3");
     stop_node(&c, 0, NULL);
@@ -56,41 +63,19 @@ static void stop_for(struct cluster *c, int ms)
     }
 }
 
-/* redis-py reconnects every connection of its pool once it has read MOVING on any of them. */
-TEST(no_client_is_handed_off_while_another_is_in_a_transaction)
-{
-    static const char *const pairs[][2] = {
-        {"BEGIN", "ROLLBACK"}, {"WATCH a", "UNWATCH"}, {"MULTI", "DISCARD"}};
-    for (size_t i = 0; i < sizeof pairs / sizeof *pairs; i++) {
-        struct cluster c;
-        cluster_init(&c, 3, 4, 3);
-        cluster_run(&c, 2000);
-        struct client *idle = mover(&c, "PING"), *busy = mover(&c, pairs[i][0]);
-        stop_for(&c, 300);
-        assert_false(has(idle, "*MOVING*") || has(busy, "*MOVING*"));
-        client_sendf(busy, "%s", pairs[i][1]);
-        stop_for(&c, 100);
-        assert_true(has(idle, "*MOVING*") && has(busy, "*MOVING*"));
-        cluster_deinit(&c);
-    }
-}
-
 TEST(a_connection_that_is_about_to_move_starts_no_transaction)
 {
     static const char *const starts[] = {"BEGIN", "WATCH a"};
     for (size_t i = 0; i < sizeof starts / sizeof *starts; i++) {
         struct cluster c;
-        char line[64];
         cluster_init(&c, 3, 4, 3);
         cluster_run(&c, 2000);
         struct client *notified = mover(&c, "PING");
         stop_for(&c, 50);
-        snprintf(line, sizeof line, "%s\r\nSET a 1\r\nECHO late", starts[i]);
-        client_sendf(notified, "%s", line);
-        struct client *fresh = mover(&c, line);
-        assert_true(has(notified, "*MOVING*") && has(fresh, "*MOVING*"));
+        client_sendf(notified, "%s\r\nSET a 1\r\nECHO late", starts[i]);
+        cluster_run(&c, 100);
+        assert_true(has(notified, "*MOVING*"));
         assert_false(notified->conn || has(notified, "*late*") || has(notified, "*MOVING*+OK*"));
-        assert_false(fresh->conn || has(fresh, "*late*"));
         client_check(client_open(&c, 1), "EXISTS a", ":0\r\n");
         cluster_deinit(&c);
     }

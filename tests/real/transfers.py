@@ -38,7 +38,7 @@ def transfers_stay_atomic_while_nodes_are_killed_and_paused(env):
 
 
 @scenario(limit=120, real_timers=True)
-def transfers_stay_atomic_while_stopping_nodes_hand_off_their_clients(env):
+def transfers_stay_atomic_while_nodes_stop_gracefully(env):
     c = env.cluster(groups=8).up()
     with Bank(c, protocol=3) as bank:
         for n in c.nodes * env.scale(2, 8):

@@ -81,7 +81,6 @@ struct shutdown_state { /* progress of a graceful shutdown (shutdown.c) */
     bool requested;     /* a client sent SHUTDOWN */
     bool stopping;      /* the node has begun to hand over its groups and clients */
     uint64_t since, check_at, busy_at;
-    uint64_t moves_until;   /* clients are being handed off until then */
     uint64_t peer_commands; /* commands received from peers, as of the last check */
 };
 

@@ -141,7 +141,7 @@ static bool is_admitted(struct client *c, const struct command *cmd, const struc
     if (login_excludes_command(c)) return reply_fail(out, FAILURE_LOGIN_ENDED), false;
     if (c->reserved && !reserved_admits(c, cmd, out)) return false;
     if (!dispatch_admits(c, c->multi ? multi_database(c) : c->db, cmd, a, out)) return false;
-    if (cmd->flags & CMD_LOCAL && shutdown_hands_off(c, cmd)) return false;
+    if (c->handoff == CLIENT_HANDOFF_SENT && shutdown_hands_off(c, cmd)) return false;
     if (c->labels.on_sentinel_port && !n->hooks.port_role->admits(cmd, out)) return false;
     /* The client may have sent SELECT before the node had joined and knew the cluster version. */
     if (c->db && !client_may_select(c, c->db, out)) return false;

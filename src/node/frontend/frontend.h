@@ -250,11 +250,12 @@ uint32_t cluster_leaderless_groups(struct node *n);
 
 /* ---- shutdown.c ---- */
 /* Before this node shuts down, sends a MOVING push message, with the address of another node to
- * reconnect to, to clients that enabled CLIENT MAINT_NOTIFICATIONS. Returns true if such a client
- * has yet to move. */
-bool shutdown_notify_clients(struct node *n);
-/* Returns true if the command would start a transaction on a connection that is about to move. The
- * connection is then closing, and the command must get no reply, so that it is sent elsewhere. */
+ * reconnect to, to clients that enabled CLIENT MAINT_NOTIFICATIONS. Returns the number of notified
+ * clients that are still connected. */
+uint32_t shutdown_notify_clients(struct node *n);
+/* For a client that has been sent MOVING: returns true if the command would start a transaction,
+ * whose rest would run outside it. The connection is then closing, and the command gets no reply.
+ */
 [[nodiscard]] bool shutdown_hands_off(struct client *c, const struct command *cmd);
 /* Stops reading from the client, and closes its connection after the last reply that it is owed. A
  * blocked client is closed at once. May free the client. */

@@ -4,12 +4,7 @@
  * CLIENT MAINT_NOTIFICATIONS, as recent Redis client libraries do. It keeps serving them while they
  * move. A stopping node then stops reading, replies to every command that it has read, and only
  * then exits. A command that got no reply has therefore not run. A client that pipelines writes
- * first gets up to TXN_START_TIMEOUT_NS to finish its pipeline (wind_down.h).
- *
- * A library that has read MOVING on one connection reconnects all connections of its pool, each
- * after its next reply. The rest of a transaction would then run outside it. The hand-off therefore
- * begins while no such connection is in a transaction, and none may start one afterwards. A lane
- * cannot know that of the other lanes on its port, and hands off nobody. */
+ * first gets up to TXN_START_TIMEOUT_NS to finish its pipeline (wind_down.h). */
 #include "node/frontend/server_commands.h"
 #include "node/frontend/wind_down.h"
 #include "node/core/hosts.h"
@@ -43,13 +38,13 @@ const struct local_handler shutdown_handlers[] = {
     {"client|maint_notifications", maint_notifications}, {0}};
 
 /* Returns the node that the client should move to, or 0 if there is none. Clients are spread over
- * all nodes that can take them. */
+ * all nodes that can take them. The other lanes of this host are about to stop or drain too. */
 static uint16_t pick_target_node(struct node *n, const struct client *c)
 {
     uint16_t fit[NODE_POSITIONS], count = 0;
     NODE_FOR_EACH (n, id) {
         const struct ring_node *row = node_row(n, id);
-        if (id == n->identity.node) continue;
+        if (hosts_is_own(n, id)) continue;
         if (row->state == RING_NODE_SERVING && !row->witness && node_is_reachable(n, id) &&
             peer_accepts_leadership(n, id))
             fit[count++] = id;
@@ -57,22 +52,21 @@ static uint16_t pick_target_node(struct node *n, const struct client *c)
     return count ? fit[c->id % count] : 0;
 }
 
-/* Returns true if the client has opted in, and has no lasting state that it could lose by moving.
- * Other connections are closed at the end instead, which every client notices. */
+/* These libraries move only the connection that has received MOVING. redis-py reconnects its whole
+ * pool, even in the middle of a transaction at another node behind the same address. */
+static bool moves_one_connection(const struct client *c)
+{
+    struct bytes name = buf_bytes(&c->labels.lib_name);
+    return bytes_starts_with(name, "node-redis") || bytes_starts_with(name, "ioredis");
+}
+
+/* Returns true if the connection has no state that the client could lose by moving. Other
+ * connections are closed at the end instead, which every client notices. */
 static bool may_move(const struct client *c)
 {
-    return c->handoff != CLIENT_HANDOFF_OFF && c->version == 3 && !c->db && !c->subscriber &&
-           list_empty(&c->monitor) && !c->closing && !c->labels.on_sentinel_port;
-}
-
-static bool is_in_transaction(const struct client *c)
-{
-    return c->session || multi_is_active(c);
-}
-
-static bool is_moving_clients(const struct node *n)
-{
-    return n->now < n->frontend.shutdown.moves_until;
+    return c->version == 3 && !c->db && !c->subscriber && list_empty(&c->monitor) && !c->session &&
+           !multi_is_active(c) && !c->closing && !c->labels.on_sentinel_port &&
+           moves_one_connection(c);
 }
 
 static void send_moving(struct client *c, uint16_t target)
@@ -89,35 +83,25 @@ static void send_moving(struct client *c, uint16_t target)
     c->handoff = CLIENT_HANDOFF_SENT;
 }
 
-/* Returns true if the client has been sent MOVING, now or earlier. */
-static bool notify_client(struct client *c)
+uint32_t shutdown_notify_clients(struct node *n)
 {
-    bool is_due = c->handoff != CLIENT_HANDOFF_SENT && may_move(c) && !is_in_transaction(c);
-    uint16_t target = is_due ? pick_target_node(c->node, c) : 0;
-    if (target) send_moving(c, target);
-    return c->handoff == CLIENT_HANDOFF_SENT;
-}
-
-bool shutdown_notify_clients(struct node *n)
-{
-    bool any = false;
-    if (n->config.redirect) return false; /* redirected clients keep their own slot map */
-    if (n->config.no_client_handoff || hosts_lanes(n, n->identity.node) > 1) return false;
-    LIST_FOR_EACH (struct client, c, &n->clients.all, link)
-        if (!is_moving_clients(n) && may_move(c) && is_in_transaction(c))
-            return pick_target_node(n, c);
-    LIST_FOR_EACH (struct client, c, &n->clients.all, link) any |= notify_client(c);
-    if (any || is_moving_clients(n))
-        n->frontend.shutdown.moves_until = n->now + MOVE_SECONDS * 1000 * MS;
-    return any;
+    uint32_t notified = 0;
+    if (n->config.redirect || n->config.no_client_handoff)
+        return 0; /* redirected clients keep their own slot map */
+    LIST_FOR_EACH (struct client, c, &n->clients.all, link) {
+        bool opted_in = c->handoff == CLIENT_HANDOFF_ON || c->handoff == CLIENT_HANDOFF_NO_ADDRESS;
+        uint16_t target = opted_in && may_move(c) ? pick_target_node(n, c) : 0;
+        if (target) send_moving(c, target);
+        notified += c->handoff == CLIENT_HANDOFF_SENT;
+    }
+    return notified;
 }
 
 bool shutdown_hands_off(struct client *c, const struct command *cmd)
 {
-    if (c->handoff != CLIENT_HANDOFF_SENT && !is_moving_clients(c->node)) return false;
-    if (cmd->kind != CMD_IS_BEGIN && cmd != command_named("watch")) return false;
-    c->closing |= notify_client(c);
-    return c->closing;
+    bool starts_transaction = cmd->kind == CMD_IS_BEGIN || cmd == command_named("watch");
+    c->closing |= starts_transaction;
+    return starts_transaction;
 }
 
 /* Starts to transfer every leadership of this node, including any that it won while stopping.
