@@ -143,23 +143,18 @@ TEST(blocked_readers_of_a_stream_share_a_large_entry, CI)
     cluster_deinit(&c);
 }
 
-TEST(different_invalidations_of_one_size_are_not_confused)
+TEST(different_lines_of_one_size_are_not_confused)
 {
     struct cluster c;
-    struct client *k[4];
+    struct client *k[3];
     start(&c, 1);
-    for (size_t i = 0; i < 4; i++) {
-        client_sendf(k[i] = client_open(&c, 0), "HELLO 3\r\nCLIENT TRACKING on BCAST PREFIX %c",
-                     i < 3 ? 'x' : 'y');
-        cluster_run(&c, 100);
-        buf_clear(&k[i]->got);
-    }
-    client_check(client_open(&c, 0),
-                 "EVAL \"for _,k in ipairs{'x','y'} do redis.call('set',k:rep(60000),1) end\" 0",
-                 "$-1\r\n");
-    for (size_t i = 0; i < 4; i++) {
-        client_expect(k[i], ">2\r\n$10\r\ninvalidate\r\n*1\r\n$60000\r\n");
-        client_expect(k[i], i < 3 ? "xxx" : "yyy");
+    for (size_t i = 0; i < 3; i++) client_check(k[i] = client_open(&c, 0), "MONITOR", "+OK\r\n");
+    struct client *writer = client_open(&c, 0);
+    for (int i = 0; i < 2; i++) client_sendf(writer, "SET %c%060000d 1", 'x' + i, 0);
+    cluster_run(&c, 100);
+    for (size_t i = 0; i < 3; i++) {
+        assert_non_null(memmem(k[i]->got.data, k[i]->got.size, "\"x00", 4));
+        assert_non_null(memmem(k[i]->got.data, k[i]->got.size, "\"y00", 4));
     }
     cluster_deinit(&c);
 }

@@ -144,8 +144,11 @@ def all_tracking_clients_and_monitors_learn_of_a_large_write(env):
     prepare(trackers, lambda i: [("HELLO", 3), ("CLIENT", "TRACKING", "on", "BCAST")])
     prepare(monitors, lambda i: [("MONITOR",)])
     expect(node.do("MSET", *(word for key in keys for word in (key, 1))) == b"OK")
-    invalidation = b">2\r\n$10\r\ninvalidate\r\n" + encode(keys)
-    expect_output(trackers, lambda i: invalidation)
+    expect_output(trackers, lambda i: b">2\r\n$10\r\ninvalidate\r\n")
+    for k in trackers:  # A node that is short of memory invalidates all keys.
+        first = k.take(1)
+        rest = b"\r\n" if first == b"_" else encode(keys)[1:]
+        expect(k.take(len(rest)) == rest)
     for k in monitors:
         expect(k.reply().endswith(keys[-1] + b'" "1"'))
     expect_within_budget(c)

@@ -1,5 +1,5 @@
-/* Output that one event causes for many clients: pub/sub messages, cache invalidations, the lines
- * of MONITOR, and the reply that wakes all readers of a stream.
+/* Output that one event causes for many clients: pub/sub messages, the lines of MONITOR, and the
+ * reply that wakes all readers of a stream.
  *
  * The first recipients get a copy, which is fastest for a small audience. The others share one
  * buffer, so the memory does not grow with their number (guarantee G19).

@@ -68,10 +68,11 @@ void tracking_push(struct client *to, bool redirected, uint32_t count, struct by
 {
     SCOPED_BUF text = {0};
     if (to->needs_auth || (to->version == 2 && !(redirected && to->subscriber))) return;
-    /* Invalidations cannot wait for memory, and may differ for each client. */
-    if (keys.size > SHORT_KEYS_BYTES && budget_is_exceeded(to->node)) count = 0, keys.size = 0;
+    /* Invalidations cannot wait for memory. Nor are they shared, because shared output waits for
+     * its turn, and the writer's reply would pass it (G24). */
+    if (keys.size > SHORT_KEYS_BYTES && !budget_has(to->node, keys.size)) count = 0, keys.size = 0;
     put_invalidation((struct reply){&text, to->version}, count, keys);
-    struct push push = push_of_repeated(to->node, buf_bytes(&text));
+    struct push push = {.head = buf_bytes(&text)};
     to->version == 2 ? subscription_push(subscriber_any(to), &push) : push_send(to, &push);
     push_end(&push);
 }
