@@ -169,7 +169,7 @@ static bool is_orphan(struct work *w, struct bytes key)
     case KEYS_STAGED: return true;
     case KEYS_OLD_TOKEN_EXPIRY:
     case KEYS_TOKEN_EXPIRY: return token_record_key(key, &token), !exists(w, buf_bytes(&token));
-    case KEYS_SCRIPT: return key.size > 3 && memchr("qru", key.data[3], 3);
+    case KEYS_SCRIPT: return key.size > 3 && key.data[3] && strchr("qru", key.data[3]);
     default: return false;
     }
 }

@@ -40,7 +40,7 @@ void conn_queue_serve_turns(struct host *h)
 {
     bool has_long_queue = false;
     for (size_t bytes = 0; bytes < ITERATION_BYTES_MAX && !list_empty(&h->turns);) {
-        struct conn *c = LIST_OF(list_pop(&h->turns), struct conn, turn);
+        struct conn *c = list_element(&h->turns, list_pop(&h->turns), offsetof(struct conn, turn));
         if (!io_conn_awaits_turn(&c->io)) continue; /* TLS has sent a record of its own meanwhile */
         conn_queue_release_slice(h, c);
         io_conn_take_queued(&c->io, slice_bytes(h));

@@ -143,19 +143,21 @@ TEST(blocked_readers_of_a_stream_share_a_large_entry, CI)
     cluster_deinit(&c);
 }
 
-TEST(different_lines_of_one_size_are_not_confused)
+TEST(different_replies_of_one_size_are_not_confused)
 {
     struct cluster c;
-    struct client *k[3];
+    struct client *k[8];
     start(&c, 1);
-    for (size_t i = 0; i < 3; i++) client_check(k[i] = client_open(&c, 0), "MONITOR", "+OK\r\n");
-    struct client *writer = client_open(&c, 0);
-    for (int i = 0; i < 2; i++) client_sendf(writer, "SET %c%060000d 1", 'x' + i, 0);
+    for (size_t i = 0; i < 8; i++)
+        client_sendf(k[i] = client_open(&c, 0), "XREAD BLOCK 0 STREAMS %c $", i < 4 ? 'x' : 'y');
     cluster_run(&c, 100);
-    for (size_t i = 0; i < 3; i++) {
-        assert_non_null(memmem(k[i]->got.data, k[i]->got.size, "\"x00", 4));
-        assert_non_null(memmem(k[i]->got.data, k[i]->got.size, "\"y00", 4));
-    }
+    client_check(client_open(&c, 0),
+                 "EVAL \"for _,k in ipairs{'x','y'} do redis.call('xadd',k,'1-1','f',k:rep(60000)) "
+                 "end\" 0",
+                 "$-1\r\n");
+    cluster_run(&c, 100);
+    for (size_t i = 0; i < 8; i++)
+        assert_non_null(memmem(k[i]->got.data, k[i]->got.size, i < 4 ? "xxx" : "yyy", 3));
     cluster_deinit(&c);
 }
 

@@ -8,7 +8,6 @@ import resource
 import socket
 import sys
 
-sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from authority import SHIFT, Authority
 from harness import Conn, Err, Skip, encode, expect, main, scenario, until
 

@@ -99,7 +99,7 @@ uint32_t shutdown_notify_clients(struct node *n)
 
 bool shutdown_hands_off(struct client *c, const struct command *cmd)
 {
-    bool starts_transaction = cmd->kind == CMD_IS_BEGIN || cmd == command_named("watch");
+    bool starts_transaction = command_has(cmd, CMD_OPENS_TRANSACTION);
     c->closing |= starts_transaction;
     return starts_transaction;
 }

@@ -51,6 +51,8 @@ enum cmd_trait {
     CMD_WRITES_KEYS = 1 << 26, /* like MSET, it may move to another thread, and causes events */
     /* After it, the leader keeps no reply that is not in the log (leader_receipts_forget). */
     CMD_FORGETS_REPLIES = 1 << 27,
+
+    CMD_OPENS_TRANSACTION = 1 << 28, /* the rest of the transaction needs the same connection */
 };
 
 /* The key specifications (key_spec.h). By default, a command reads its keys, or reads and changes

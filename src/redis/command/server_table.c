@@ -56,7 +56,8 @@ const struct command local_commands[] = {
           "transactions", "synod 0.1", "O(1)",
           "Starts an interactive transaction over any keys, in which each command gets its reply "
           "at once",
-          "[READ ONLY] [TIMEOUT ms] [RETRY number]", .kind = CMD_IS_BEGIN),
+          "[READ ONLY] [TIMEOUT ms] [RETRY number]", .kind = CMD_IS_BEGIN,
+          .traits = CMD_OPENS_TRANSACTION),
     LOCAL("client", -2, CMD_CONTAINER | CMD_LOADING, "connection", "2.4.0", "Depends on subcommand",
           "Groups the subcommands that inspect and manage client connections", ""),
     SUB("caching", "client", 3, CMD_NOPAUSE | CMD_NOSCRIPT | CMD_LOADING, "connection", "6.0.0",
@@ -507,6 +508,6 @@ const struct command local_commands[] = {
          CMD_FAST,
      1, -1, 1, CMD_FANOUT_NONE, NULL, "transactions", "2.2.0", "O(1) for every key",
      "Watches keys, so that the next EXEC fails if any of them changes", "key [key ...]",
-     .specs = SPECS_INSPECTS},
+     .specs = SPECS_INSPECTS, .traits = CMD_OPENS_TRANSACTION},
 };
 const size_t local_command_count = COUNT_OF(local_commands);
