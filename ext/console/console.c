@@ -155,6 +155,7 @@ static struct console_batch *run_commands(struct node *n, struct io_conn *conn,
         b = console_batch_new(n, conn, console_session_user(n, conn, token_of(r)), (uint8_t)index,
                               &input, json_array_size(commands),
                               console_is_poll(commands) && console_sessions_admit_poll(n));
+    if (b && json_is_true(json_object_get(body, "stop-at-error"))) console_batch_stop_at_error(b);
     if (b) console_batch_set_login(b, console_session_login(n, token_of(r)));
     return b;
 }

@@ -63,6 +63,8 @@ struct console_batch *console_batch_new(struct node *n, struct io_conn *http, st
 bool console_batch_poll(struct console_batch *b, size_t *bytes_left);
 /* Gives a new batch the subject and the end of its session. */
 void console_batch_set_login(struct console_batch *b, const struct login *login);
+/* Makes a new batch end at its first error reply, which discards an open transaction. */
+void console_batch_stop_at_error(struct console_batch *b);
 /* Frees the batch. This cancels unfinished commands as a client's disconnection does. */
 void console_batch_free(struct console_batch *b);
 

@@ -16,10 +16,12 @@ struct console_batch {
     struct io_conn *http;
     struct buf input, output;   /* in RESP */
     size_t input_at, output_at; /* the ends of the consumed commands and the complete replies */
-    size_t commands, replies;
+    size_t input_end;           /* of the commands that may run so far */
+    size_t commands, released, replies;
     uint64_t deadline;
     const char *outcome; /* set once the response is due */
     bool paused, closed, too_deep;
+    bool stops_at_error, has_failed;
 };
 
 /* ---- the backend of the connection ---- */
@@ -105,6 +107,11 @@ void console_batch_set_login(struct console_batch *b, const struct login *login)
     login_set(b->conn.user, login);
 }
 
+void console_batch_stop_at_error(struct console_batch *b)
+{
+    b->stops_at_error = true;
+}
+
 void console_batch_free(struct console_batch *b)
 {
     if (!b->closed) client_handler.closed(b->node, &b->conn, 0);
@@ -131,6 +138,7 @@ static void take_output(struct console_batch *b)
     while (b->replies < b->commands &&
            (size = reply_parse_size(rest_of(&b->output, b->output_at))) > 0 &&
            b->output_at + (size_t)size <= CONSOLE_REPLY_BYTES_MAX) {
+        b->has_failed |= b->stops_at_error && b->output.data[b->output_at] == '-';
         b->output_at += (size_t)size;
         b->replies++;
     }
@@ -149,6 +157,10 @@ static void respond(struct console_batch *b, const char *missing)
         if (i) buf_u8(&json, ',');
         if (i < b->replies)
             console_reply_to_json(&replies, &json);
+        else if (b->has_failed)
+            buf_printf(&json,
+                       "{\"error\":\"ERR command %zu did not run, because command %zu failed\"}",
+                       i + 1, b->replies);
         else
             buf_printf(&json, "{\"error\":\"UNKNOWN %s; the command may have run\"}", missing);
     }
@@ -159,7 +171,7 @@ static void respond(struct console_batch *b, const char *missing)
 /* Returns NULL while the batch must wait, and then the reason for any missing replies. */
 static const char *outcome(struct console_batch *b)
 {
-    if (b->replies == b->commands) return "";
+    if (b->replies == b->commands || b->has_failed) return "";
     if (b->output.size > CONSOLE_REPLY_BYTES_MAX)
         return "the replies exceed the console's limit of 4 MiB, so use a Redis client";
     if (b->too_deep) return "a reply is nested too deeply, so use a Redis client";
@@ -168,14 +180,29 @@ static const char *outcome(struct console_batch *b)
                                           : NULL;
 }
 
+/* Returns the input that may run now. If an error stops the batch, each command waits for the reply
+ * to the one before it. */
+static struct bytes release_input(struct console_batch *b)
+{
+    if (!b->stops_at_error) return rest_of(&b->input, b->input_at);
+    if (b->released == b->replies) {
+        int64_t size = reply_parse_size(rest_of(&b->input, b->input_end));
+        ASSERT(size > 0);
+        b->input_end += (size_t)size;
+        b->released++;
+    }
+    return bytes_of(b->input.data + b->input_at, b->input_end - b->input_at);
+}
+
 bool console_batch_poll(struct console_batch *b, size_t *bytes_left)
 {
     if (!b->outcome) {
-        struct bytes input = rest_of(&b->input, b->input_at);
+        struct bytes input = release_input(b);
         if (input.size && !b->paused && !b->closed)
             b->input_at += client_handler.data(b->node, &b->conn, input);
         take_output(b);
         b->outcome = outcome(b);
+        if (b->stops_at_error && b->released == b->replies) poll_soon(&b->io, &b->conn);
     }
     if (!b->outcome) return false;
     if (b->output_at > *bytes_left) {

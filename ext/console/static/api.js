@@ -47,8 +47,8 @@ export async function logout() {
 
 // Runs commands on one connection and returns their replies in the server's JSON form. Status 401
 // means that nothing ran, so it is safe to log in again and resend.
-export async function send(commands, timeoutMs, db) {
-  const attempt = async () => (await post("/api/commands", { commands, db }, timeoutMs)).replies;
+export async function send(commands, timeoutMs, db, options = {}) {
+  const attempt = async () => (await post("/api/commands", { commands, db, ...options }, timeoutMs)).replies;
   try {
     return await attempt();
   } catch (error) {

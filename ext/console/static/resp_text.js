@@ -18,6 +18,14 @@ function unescape(text) {
   return { base64: btoa(binary) };
 }
 
+// Returns true if a shell or SQL would read this word as a comment or as a link between commands.
+function looksLikeSyntax(word, before) {
+  if (!/^#|&&|^(\|\||--|\/\/)$/.test(word)) return false;
+  const [name, ...rest] = unwrap(before);
+  if (word === "#" && /^SORT(_RO)?$/.test(name) && /^GET$/i.test(rest.at(-1))) return false;
+  return name !== "ACL" || !/^#[0-9a-f]{64}$/i.test(word);
+}
+
 // Splits the input into commands, at line ends and at semicolons between spaces. Throws if it is
 // malformed or ambiguous.
 export function parseCommands(line) {
@@ -27,8 +35,10 @@ export function parseCommands(line) {
     if (!whole) throw new Error("A quoted argument must end with its quote, followed by a space.");
     if (bare?.length > 1 && bare.includes(";"))
       throw new Error(`Nothing was run, because ${bare} has a semicolon. Put spaces around it to separate commands, or quote the argument.`);
+    if (bare && looksLikeSyntax(bare, commands.at(-1)))
+      throw new Error(`Nothing was run, because ${bare} looks like a comment or an operator, and the console has neither. Remove it, or quote it if it is an argument.`);
     if (bare !== ";") commands.at(-1).push(bare ?? single?.replaceAll("\\'", "'") ?? unescape(double));
-    if (bare === ";" || /[\r\n]/.test(space)) commands.push([]);
+    if (bare === ";" || /[\r\n\v\f\u2028\u2029]/.test(space)) commands.push([]);
     rest = rest.slice(whole.length);
   }
   return commands.filter((command) => command.length);

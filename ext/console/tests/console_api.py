@@ -126,6 +126,22 @@ def the_token_of_a_certificate_is_useless_without_the_certificate(env):
 
 
 @scenario()
+def a_batch_can_stop_at_its_first_error(env):
+    _, b = start(env)
+
+    def run(*lines):
+        body = {"commands": [line.split() for line in lines], "stop-at-error": True}
+        return json.loads(b.request("POST", "/api/commands", body)[2])["replies"]
+
+    replies = run("SET a 1", "START TRANSACTION", "FLUSHDB", "DEL a")
+    expect(replies[2:] == [{"error": f"ERR command {i} did not run, because command 2 failed"} for i in (3, 4)], replies)
+    replies = run("MULTI", "NOSUCH", "DEL a", "EXEC", "DEL a")
+    expect(all("command 2 failed" in reply["error"] for reply in replies[2:]), replies)
+    expect(run("MULTI", "INCR a", "EXEC", "GET a")[2:] == [[2], "2"])
+    expect(b.run(["NOSUCH"], ["GET", "a"])[1] == "2")
+
+
+@scenario()
 def commands_keep_their_bytes_and_types_within_bounds(env):
     c, b = start(env)
     n = c.nodes[0]

@@ -39,7 +39,7 @@ async function execute(run, explain) {
   if (prefixed || explain) last.splice(0, prefixed ? 1 + /^fields$/i.test(last[1]) : 0, "TRACE", "FIELDS");
   try {
     run.db = database;
-    const replies = await send(commands, undefined, database);
+    const replies = await send(commands, undefined, database, { "stop-at-error": true });
     const traced = last[0] === "TRACE" && Array.isArray(replies.at(-1)) && replies.pop();
     if (traced) replies.push(traced.pop());
     followSelects(commands, replies);

@@ -189,11 +189,14 @@ const steps = {
     await enter("SELECT 3", "OK");
     await enter("FLUSHDB", /FLUSHDBDatabase 3.*OK/);
     await enter("SELECT 99 ; FLUSHDB", "out of range");
+    await enter("START TRANSACTION ; SET tmp 3", "command 2 did not run");
+    await enter("SORT none GET #", "(empty)");
     await see("#database", "Database 3");
     await enter("MULTI ; SELECT 0 ; EXEC", "QUEUED");
     await see("#database", "Database 0");
     assert.deepEqual([redis("-n", 3, "DBSIZE"), redis("EXISTS", "important")], ["0", "1"]);
-    for (const line of ["BEGIN", "multi ; SET tmp 2", "WATCH tmp", "DEL tmp; GET important", "DEL tmp;important"])
+    for (const line of ["BEGIN", "multi ; SET tmp 2", "WATCH tmp", "DEL tmp; GET important", "DEL tmp;important",
+      "DEL tmp # but keep important", "DEL tmp && GET important"])
       await enter(line, line), await see(LATEST, "Nothing was run");
     await enter("BEGIN\nSET tmp 2\nROLLBACK", /OK\s+OK\s+OK/);
     await enter("GET tmp\r\nDEL tmp\nGET important", /"1"\s+\(integer\) 1\s+"1"/);
