@@ -142,6 +142,40 @@ def a_restart_deletes_a_removed_user_but_refuses_an_emptied_file(env):
 
 
 @scenario(backends=("epoll",))
+def removing_the_last_user_line_never_leaves_its_login_unnoticed(env):
+    port, conf, process = free_ports(1), f"{env.dir}/redis.conf", None
+
+    def configure(text):
+        if process:
+            process.send_signal(signal.SIGTERM)
+            process.wait(30)
+        return write(conf, f"dir {env.dir}\nbind 127.0.0.1\nlogfile log\n{text}")
+
+    def restart(text, works, fails=(), edits=True):
+        nonlocal process
+        path, log = configure(text), write(f"{env.dir}/log", "")
+        process, k = start(env, port, path)
+        for login in fails:
+            expect("WRONGPASS" in str(k.do("AUTH", *login.split())), text, login)
+        expect(k.do("AUTH", *works.split()) == b"OK" and k.do("SET", "a", 1) == b"OK", text)
+        if edits:
+            until(20, "the cluster has the edit", lambda: "applied the edit" in read(log))
+        return k
+
+    restart("user default on >old ~* +@all", "old", edits=False)
+    restart("requirepass new", "new", ["old"])
+    restart("requirepass newer\nuser a on >a ~* +set", "a a", ["old", "new"])
+    configure("")
+    refused([env.synod, "server", "--dir", env.dir, "--port", str(port), "--wal-segment-size", "8mb"], "#delete", "#keep")
+    restart("requirepass newer\nacl-users '#delete'", "newer", ["a a"])
+    restart("user b on >b ~* +set", "b b", ["new"])
+    restart("acl-users '#keep'", "b b", edits=False)
+    restart("", "b b", edits=False)
+    expect(restart("user c on >c", "newer").do("ACL", "DELUSER", "c") == 1)
+    restart("", "b b", ["c c"])
+
+
+@scenario(backends=("epoll",))
 def a_new_node_does_not_hide_the_data_of_redis(env):
     conf = write(f"{env.dir}/redis.conf", f"dir {env.dir}\nbind 127.0.0.1\nport {free_ports(1)}\ndbfilename old.rdb\n")
     for name in ("old.rdb", "appendonly.aof"):

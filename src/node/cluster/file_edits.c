@@ -12,7 +12,10 @@
 #include <stdio.h>
 
 constexpr uint64_t RETRY_NS = 1000 * MS;
+constexpr size_t NAMES_BYTES_MAX = 100; /* in a log line */
 constexpr uint8_t USERS_EDIT_CLUSTER_VERSION = 28;
+
+#define KEEP_COMMENT "#keep"
 
 struct file_contents {
     struct buf users;    /* a row of redis/acl/users.h; empty without an ACL file */
@@ -27,6 +30,7 @@ struct file_edits {
     struct buf users_text;  /* the same after without_option */
     struct buf loaded_text; /* of file_edits_note_load */
     bool has_users_file, has_record, awaits_load;
+    bool keeps_users; /* the text is KEEP_COMMENT, which counts as no file */
     bool users_are_pending, settings_are_pending;
     uint64_t users_epoch; /* of the map with the pending edit; 0: not accepted yet */
     uint64_t start_epoch; /* of group 0's map after this node's start; 0: not known yet */
@@ -89,11 +93,39 @@ static void without_option(const struct node *n, struct bytes text, struct buf *
     }
 }
 
+/* A file without a line for `default` leaves that user as it is. If the former line had passwords,
+ * however, requirepass replaces them. The line stays in the record for later changes of the option.
+ * ACL LOAD does not apply the option. */
+static void add_omitted_default(const struct node *n, struct buf *text)
+{
+    const struct file_edits *e = n->access.edits;
+    for (struct bytes rest = buf_bytes(text); rest.size;)
+        if (bytes_starts_with(bytes_cut(&rest, "\n"), "user default ")) return;
+    struct users *recorded = users_decode(buf_bytes(&e->recorded.users));
+    if (recorded->user[0]->hashes.size) {
+        buf_printf(text, "user default");
+        user_describe(recorded->user[0], text);
+        if (n->access.password.size && !e->awaits_load) {
+            buf_printf(text, " resetpass");
+            buf_append_bytes(text, buf_bytes(&n->access.password));
+        }
+    }
+    users_release(recorded);
+}
+
 static void set_present_users(struct node *n, struct bytes text)
 {
     struct file_edits *e = n->access.edits;
     without_option(n, text, &e->users_text);
+    add_omitted_default(n, &e->users_text);
     load_onto(BYTES(""), buf_bytes(&e->users_text), &e->present.users);
+}
+
+static bool is_keep_comment(struct bytes text)
+{
+    struct bytes word;
+    return user_next_word(&text, &word) && bytes_equal(word, BYTES(KEEP_COMMENT)) &&
+           !user_next_word(&text, &word);
 }
 
 void file_edits_init(struct node *n, const struct bytes *users)
@@ -104,8 +136,9 @@ void file_edits_init(struct node *n, const struct bytes *users)
     for (struct reader r = reader_of(n->config.startup_settings); parameters_next(&r, &p);)
         if (setting_find(p.name, &key) && key.row->cluster_only)
             parameters_append(&e->present.settings, p.name, p.value);
-    e->has_users_file = users;
-    if (users) {
+    e->keeps_users = users && is_keep_comment(*users);
+    e->has_users_file = users && !e->keeps_users;
+    if (e->has_users_file) {
         replace(&e->file_text, *users);
         set_present_users(n, *users);
     }
@@ -115,11 +148,48 @@ void file_edits_init(struct node *n, const struct bytes *users)
 
 static bool would_delete_all_users(const struct file_edits *e)
 {
-    if (!e->users_are_pending || e->users_text.size) return false;
+    if (!e->users_are_pending || e->file_text.size) return false;
     struct users *before = users_decode(buf_bytes(&e->recorded.users));
     bool had_users = before->count > 1;
     users_release(before);
     return had_users;
+}
+
+/* Makes the node use the map's users again, after an edit has become or ceased to be pending. */
+static void refresh_users(struct node *n)
+{
+    SCOPED_BUF row = buf_copy(buf_bytes(&n->access.row));
+    n->hooks.cluster->users_changed(n, buf_bytes(&row));
+}
+
+/* Returns true if the cluster may still have a user of the record, other than `default`. */
+static bool has_recorded_user(const struct node *n)
+{
+    struct users *recorded = users_decode(buf_bytes(&n->access.edits->recorded.users));
+    bool found = false;
+    for (uint32_t i = 1; i < recorded->count; i++)
+        found |=
+            !n->access.epoch || users_find(n->access.users, bytes_str(recorded->user[i]->name));
+    users_release(recorded);
+    return found;
+}
+
+/* Handles a start without the ACL file or the `user` lines of the last one. Returns false if that
+ * is ambiguous: the operator may want to delete the users, or to leave them to the cluster. */
+static bool note_missing_file(struct node *n)
+{
+    struct file_edits *e = n->access.edits;
+    if (e->keeps_users) {
+        buf_clear(&e->recorded.users);
+        n->cluster.map.dirty = true;
+        return true;
+    }
+    if (has_recorded_user(n)) return false;
+    set_present_users(n, BYTES(""));
+    e->users_are_pending =
+        !bytes_equal(buf_bytes(&e->recorded.users), buf_bytes(&e->present.users));
+    if (e->users_are_pending) refresh_users(n);
+    return true;
 }
 
 bool file_edits_start(struct node *n, bool founds, char *error, size_t error_size)
@@ -129,6 +199,13 @@ bool file_edits_start(struct node *n, bool founds, char *error, size_t error_siz
         snprintf(error, error_size,
                  "the ACL file is empty, which would delete its users from the cluster; put its "
                  "lines back, or add a comment line to confirm the deletion");
+        return false;
+    }
+    if (!e->has_users_file && e->recorded.users.size && !note_missing_file(n)) {
+        snprintf(error, error_size,
+                 "this node's options no longer define ACL users, but its former users could still "
+                 "log in; put them back, or start once with --acl-users '#delete' to delete them "
+                 "from the cluster, or with --acl-users '" KEEP_COMMENT "' to keep them");
         return false;
     }
     if (!e->has_record && founds) buf_clear(&e->recorded.settings);
@@ -207,8 +284,8 @@ static void record_load_if_done(struct node *n, struct bytes row, const struct u
     if (!e->awaits_load || !row.size) return;
     load_onto(row, buf_bytes(&e->loaded_text), &loaded);
     if (!bytes_equal(buf_bytes(&loaded), row)) return;
-    e->awaits_load = false;
     set_present_users(n, buf_bytes(&e->loaded_text));
+    e->awaits_load = false;
     record_users(n, cluster);
 }
 
@@ -219,11 +296,30 @@ static bool has_arrived(const struct node *n)
     return e->users_are_pending && e->users_epoch && n->access.epoch >= e->users_epoch;
 }
 
-/* Makes the node use the map's users without the edit that was pending. */
-static void refresh_users(struct node *n)
+/* Logs whether the users of the edited lines now match these lines. */
+static void report_edit(struct node *n, const struct users *cluster)
 {
-    SCOPED_BUF row = buf_copy(buf_bytes(&n->access.row));
-    n->hooks.cluster->users_changed(n, buf_bytes(&row));
+    struct users *before = users_decode(buf_bytes(&n->access.edits->recorded.users)),
+                 *after = users_decode(buf_bytes(&n->access.edits->present.users));
+    SCOPED_BUF names = {};
+    for (uint32_t i = 0; i < after->count && names.size < NAMES_BYTES_MAX; i++) {
+        const struct user *u = after->user[i];
+        if (!users_have_same_rules(u, users_find(before, bytes_str(u->name))) &&
+            !users_have_same_rules(u, users_find(cluster, bytes_str(u->name))))
+            buf_printf(&names, "%s%s", names.size ? ", " : "", u->name);
+    }
+    if (names.size)
+        node_log(
+            n, LOG_LEVEL_WARN,
+            "the edit of this node's ACL file applies only in part to the users %.*s, and may "
+            "have left them without a password, because the cluster's users have had other "
+            "changes; ACL LOAD on this node applies the whole file and deletes all other users",
+            (int)names.size, (const char *)names.data);
+    else
+        node_log(n, LOG_LEVEL_INFO,
+                 "applied the edit of this node's ACL file to the cluster's users");
+    users_release(before);
+    users_release(after);
 }
 
 void file_edits_note_load(struct node *n, struct bytes text)
@@ -252,7 +348,10 @@ struct users *file_edits_decode_users(struct node *n, struct bytes row)
     if (!e->users_are_pending && !e->has_cluster_users) e->deletions = users_count_deletions(all);
     e->has_cluster_users = n->access.epoch;
     record_load_if_done(n, row, all);
-    if (has_arrived(n)) record_users(n, all);
+    if (has_arrived(n)) {
+        report_edit(n, all);
+        record_users(n, all);
+    }
     if (!e->users_are_pending) return all;
     struct users_edit edit = pending_edit(n);
     /* After a failure, group 0 reports the same error. The deletions have been applied. */
@@ -281,7 +380,6 @@ static void on_users_reply(void *ctx, struct parsed_reply result)
     if (!end_sending(n, result) || !reply_parse_next(&result, &epoch)) return;
     n->access.edits->users_epoch = (uint64_t)epoch.number;
     node_schedule_tick(n, 0);
-    node_log(n, LOG_LEVEL_INFO, "applied the edit of this node's ACL file to the cluster's users");
 }
 
 static void send_users(struct node *n)

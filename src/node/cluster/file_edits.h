@@ -25,7 +25,8 @@ struct users;
  * of passwords, or nullptr if the node has no such file. */
 void file_edits_init(struct node *n, const struct bytes *users);
 /* Call it after the map is loaded. `founds` is true if this start creates an empty cluster.
- * Returns false with a message if the ACL file has been emptied, as a failed copy leaves it. */
+ * Returns false with a message if the ACL file has been emptied, as a failed copy leaves it, or if
+ * the node no longer has one although its users may still exist. */
 [[nodiscard]] bool file_edits_start(struct node *n, bool founds, char *error, size_t error_size);
 /* Call file_edits_tick in each tick in which there is work and the map is confirmed. */
 [[nodiscard]] bool file_edits_have_work(const struct node *n);
