@@ -125,6 +125,16 @@ const struct option *option_find(const struct option *table, struct bytes name)
     return NULL;
 }
 
+struct bytes option_name_in(const char *word)
+{
+    return strncmp(word, "--", 2) == 0 ? bytes_of(word + 2, strcspn(word + 2, "= ")) : BYTES("");
+}
+
+bool option_is_named_by(const struct option *table, const char *word)
+{
+    return option_find(table, option_name_in(word)) || strcmp(word, "--help") == 0;
+}
+
 void option_suggest(const struct option *table, struct suggestion *s)
 {
     for (const struct option *o = table; o->name; o++) suggest_offer(s, o->name);
@@ -204,7 +214,7 @@ static int path_check(const char *command, const char *label, const char *path)
         const char *pattern, *what;
     } mistakes[] = {{"~*", "a ~, which only a shell expands"},
                     {"*$[{(A-Za-z_]*", "a variable, which only a shell expands"},
-                    {"*[ \t]#*", "a comment"},
+                    {"*#*", "a comment"},
                     {"[\"']*", "quotes"},
                     {"[ \t]*", "a blank at its start"},
                     {"*[ \t;,]", "a blank or a separator at its end"}};
@@ -447,7 +457,8 @@ static const struct option *option_take(const struct option *table, int argc, ch
         return NULL;
     }
     *value = name[size] == '=' ? name + size + 1 : NULL;
-    if (!*value && o->kind != OPTION_FLAG && *at < argc) *value = argv[(*at)++];
+    if (!*value && o->kind != OPTION_FLAG && *at < argc && !option_is_named_by(table, argv[*at]))
+        *value = argv[(*at)++];
     return o;
 }
 

@@ -102,6 +102,11 @@ bool options_describe(const struct options *options, const char *command, const 
 /* Looks up a command-line option in `table` by its name. Returns NULL if there is no such option.
  */
 const struct option *option_find(const struct option *table, struct bytes name);
+/* Returns NAME for the word "--NAME", "--NAME=VALUE" or "--NAME VALUE", and otherwise nothing. */
+[[nodiscard]] struct bytes option_name_in(const char *word);
+/* Returns true if this word of a command line is an option. It is then never the value of the one
+ * before it, because that is how an unset shell variable looks. */
+[[nodiscard]] bool option_is_named_by(const struct option *table, const char *word);
 /* Considers every option name in `table` as a candidate for the "did you mean" hint after
  * a mistyped option. */
 void option_suggest(const struct option *table, struct suggestion *s);

@@ -276,8 +276,8 @@ TEST(an_ambiguous_line_is_refused_with_its_number)
             !strstr(p->error, cases[i][1]) || strstr(p->error, "sesame"))
             fail_msg("%s: %s", cases[i][0], p->error);
     }
-    static const char *const flags[] = {"--data=~/d", "--data /d\t#\tSSD", "--data \"/d\"",
-                                        "--data d --backup-target $NFS/b"};
+    static const char *const flags[] = {"--data=~/d", "--data /d#SSD", "--data /d\t#\tSSD",
+                                        "--data \"/d\"", "--data d --backup-target $NFS/b"};
     for (size_t i = 0; i < sizeof flags / sizeof *flags; i++)
         assert_int_equal(parse("", flags[i])->status, EXIT_USAGE);
 }
@@ -419,4 +419,41 @@ TEST(a_password_file_in_the_style_of_other_images_is_not_ignored)
         assert_int_equal(p->status, EXIT_USAGE);
         assert_non_null(strstr(p->error, "set SYNOD_CONFIG"));
     }
+}
+
+TEST(a_variable_that_plainly_means_an_option_is_not_ignored)
+{
+    char *cases[][2] = {{"SYNOD_ENCRYPTION_KEY=x", "SYNOD_ENCRYPTION_KEY_FILE"},
+                        {"SYNOD_MASTER_KEY=x", "SYNOD_ENCRYPTION_KEY_FILE"},
+                        {"SYNOD_BACKUP_DIR=x", "SYNOD_BACKUP_TARGET"},
+                        {"SYNOD_SECRET=x", "SYNOD_SECRET_FILE"},
+                        {"SYNOD_DATA_DIR=x", "SYNOD_DATA,"}};
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        const struct parsed *p = parse_in((char *[]){cases[i][0], nullptr}, "", "--data d");
+        assert_int_equal(p->status, EXIT_USAGE);
+        assert_non_null(strstr(p->error, cases[i][1]));
+    }
+    char *foreign[] = {"SYNOD_HOST=a", "SYNOD_PORT_6379_TCP_ADDR=a", "SYNOD_DATA_SERVICE_HOST=a",
+                       "SYNOD_PEER_PORT=tcp://a:1", nullptr};
+    assert_int_equal(parse_in(foreign, "", "--data d")->status, EXIT_DONE);
+}
+
+TEST(an_option_is_not_taken_for_the_value_of_the_one_before_it)
+{
+    static const char *const lines[] = {
+        "--data d --requirepass --no-client-handoff", "--data d --requirepass --maxmemory=1g",
+        "--data d --zone --io-threads\t2", "--data d --acl-users --witness", "--data --zone=a"};
+    for (size_t i = 0; i < sizeof lines / sizeof *lines; i++) {
+        const struct parsed *p = parse("", lines[i]);
+        if (p->status != EXIT_USAGE || !strstr(p->error, "needs"))
+            fail_msg("%s: %s", lines[i], p->error);
+    }
+    assert_string_equal(accepted("", "--data d --requirepass --x")->password, "--x");
+    assert_string_equal(accepted("", "--data d --requirepass=--zone")->password, "--zone");
+
+    const char *text = nullptr;
+    bool flag = false;
+    const struct option table[] = {{"text", OPTION_TEXT, &text}, {"flag", OPTION_FLAG, &flag}, {}};
+    char *argv[] = {"synod", "--text", "--flag"};
+    assert_int_equal(options_parse(&(struct options){"", table}, 3, argv, nullptr), EXIT_USAGE);
 }

@@ -3,6 +3,7 @@
 #include "base/array.h"
 #include "base/mem.h"
 #include "base/input.h"
+#include "node/core/setting_table.h"
 
 #include <ctype.h>
 #include <errno.h>
@@ -272,6 +273,12 @@ static bool is_flag(const char *word)
     return strncmp(word, "--", 2) == 0;
 }
 
+static bool is_known_flag(const struct option *table, const char *word)
+{
+    return option_is_named_by(table, word) ||
+           (is_flag(word) && setting_find(option_name_in(word), &(struct setting_key){}));
+}
+
 /* Collects the arguments of the flag argv[*at], and advances *at past them. Returns its name.
  * As in Redis, one word may hold the flag and its arguments, as in "--save 60 1". The name is empty
  * if that word has unbalanced quotes. */
@@ -286,7 +293,7 @@ static struct bytes take_flag(const struct option *table, int argc, char **argv,
         arguments_add(a, bytes_str(flag + name.size + 1));
     else if (!o || o->words)
         while (*at < argc && !is_flag(argv[*at])) arguments_add(a, bytes_str(argv[(*at)++]));
-    else if (o->kind != OPTION_FLAG && *at < argc)
+    else if (o->kind != OPTION_FLAG && *at < argc && !is_known_flag(table, argv[*at]))
         arguments_add(a, bytes_str(argv[(*at)++]));
     return name;
 }

@@ -5,6 +5,7 @@
 #include "redis/acl/users.h"
 #include "ring/parameters.h"
 
+#include <ctype.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -229,12 +230,13 @@ static int apply_setting(struct redis_conf *r, const struct directive *d,
 /* A template leaves a bare ">" if its variable is unset, and anyone could then log in. */
 static int add_user_lines(struct redis_conf *r, const struct directive *d)
 {
-    struct bytes rest = bytes_str(d->value ? d->value : ""), word;
+    if (!d->value) return cli_usage(r->command, "%s needs a value", d->label);
+    struct bytes rest = bytes_str(d->value), word;
     while (user_next_word(&rest, &word))
         if (bytes_equal(word, BYTES(">")))
             return cli_usage(r->command, "%s has an empty password; set one, or write nopass",
                              d->label);
-    if (d->value) buf_printf(&r->users, "%s\n", d->value);
+    buf_printf(&r->users, "%s\n", d->value);
     return EXIT_DONE;
 }
 
@@ -247,6 +249,28 @@ static int add_user(struct redis_conf *r, const struct directive *d)
                          d->label);
     buf_printf(&r->users, "user %s\n", d->value);
     return EXIT_DONE;
+}
+
+/* Returns a name without a last word that only says what kind of value it has. */
+static struct bytes without_kind(const char *name)
+{
+    static const char *const kinds[] = {"-dir",  "-directory", "-folder", "-path",
+                                        "-file", "-target",    "-url",    "-bucket"};
+    const char *last = strrchr(name, '-');
+    for (size_t i = 0; last && i < COUNT_OF(kinds); i++)
+        if (strcmp(last, kinds[i]) == 0) return bytes_of(name, (size_t)(last - name));
+    return bytes_str(name);
+}
+
+/* Returns the option that a variable such as SYNOD_DATA_DIR plainly means, or nullptr. */
+static const struct option *meant_option(const struct option *table, const char *name)
+{
+    struct bytes stem = without_kind(name);
+    if (bytes_equal(stem, BYTES("host"))) return nullptr; /* of a client, and not host-file */
+    if (bytes_equal(stem, BYTES("master-key"))) stem = BYTES("encryption-key");
+    for (const struct option *o = table; o->name; o++)
+        if (bytes_equal(stem, without_kind(o->name))) return o;
+    return nullptr;
 }
 
 /* Other programs share the environment, so a variable is an error only if it looks like a
@@ -273,6 +297,15 @@ static int unknown_variable(struct redis_conf *r, const struct directive *d,
     if (nearest->best && nearest->distance <= 1)
         return cli_usage(r->command, "the variable %s matches no option%s", d->label,
                          suggest_hint(nearest, "--"));
+    const struct option *meant = meant_option(r->table, d->name);
+    if (meant) {
+        SCOPED_BUF name = {};
+        for (const char *c = meant->name; *c; c++)
+            buf_u8(&name, (uint8_t)(*c == '-' ? '_' : toupper(*c)));
+        return cli_usage(r->command,
+                         "the variable %s matches no option; use SYNOD_%.*s, or unset it", d->label,
+                         (int)name.size, (const char *)name.data);
+    }
     put(&r->ignored, d->label, "");
     return EXIT_DONE;
 }
