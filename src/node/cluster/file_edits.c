@@ -15,7 +15,8 @@ constexpr uint64_t RETRY_NS = 1000 * MS;
 constexpr size_t NAMES_BYTES_MAX = 100; /* in a log line */
 constexpr uint8_t USERS_EDIT_CLUSTER_VERSION = 28;
 
-#define KEEP_COMMENT "#keep"
+#define KEEP_COMMENT  "#keep"
+#define SAVED_COMMENT "#saved"
 
 struct file_contents {
     struct buf users;    /* a row of redis/acl/users.h; empty without an ACL file */
@@ -54,13 +55,12 @@ static void load_onto(struct bytes row, struct bytes text, struct buf *out)
     users_release(all);
 }
 
-/* Returns the passwords that the file's comment attributes to requirepass, or empty bytes. */
-static struct bytes saved_option(struct bytes text)
+/* Returns the rest of the line that begins with the word `comment`, or empty bytes. */
+static struct bytes find_comment(struct bytes text, struct bytes comment)
 {
     while (text.size) {
         struct bytes line = bytes_cut(&text, "\n"), word;
-        if (user_next_word(&line, &word) && bytes_equal(word, BYTES(FILE_EDITS_OPTION_COMMENT)))
-            return line;
+        if (user_next_word(&line, &word) && bytes_equal(word, comment)) return line;
     }
     return (struct bytes){};
 }
@@ -78,7 +78,8 @@ static void without_option(const struct node *n, struct bytes text, struct buf *
 {
     struct users *recorded = users_decode(buf_bytes(&n->access.edits->recorded.users));
     bool follows_option = n->access.password.size && recorded->user[0]->nopass;
-    struct bytes saved = follows_option ? saved_option(text) : BYTES("");
+    struct bytes saved =
+        follows_option ? find_comment(text, BYTES(FILE_EDITS_OPTION_COMMENT)) : BYTES("");
     users_release(recorded);
     buf_clear(out);
     while (text.size) {
@@ -192,6 +193,64 @@ static bool note_missing_file(struct node *n)
     return true;
 }
 
+/* Only one lane learns of ACL LOAD or ACL SAVE, so the records of the others are outdated. */
+static bool is_only_file(const struct node *n)
+{
+    return hosts_is_alone(n) && n->config.lanes.count <= 1;
+}
+
+static void put_line(const struct user *u, struct buf *out)
+{
+    buf_printf(out, "user %s", u->name);
+    user_describe(u, out);
+    buf_u8(out, '\n');
+}
+
+static void put_digest(const struct node *n, const struct user *u, struct buf *out)
+{
+    SCOPED_BUF line = {};
+    put_line(u, &line);
+    buf_printf(out, "%016llx", (unsigned long long)hash64(buf_bytes(&line), n->identity.cluster));
+}
+
+void file_edits_put_saved(const struct node *n, const struct users *stored, struct buf *text)
+{
+    if (is_only_file(n)) return;
+    buf_printf(text, SAVED_COMMENT);
+    for (uint32_t i = 0; i < stored->count; i++) {
+        buf_u8(text, ' ');
+        put_digest(n, stored->user[i], text);
+    }
+    buf_u8(text, '\n');
+}
+
+/* Puts the lines that ACL SAVE wrote on another node or lane into the record. The cluster has had
+ * these lines, so they are no edit, and all its changes since then are newer. */
+static void record_saved_lines(struct node *n)
+{
+    struct file_edits *e = n->access.edits;
+    struct bytes digests = find_comment(buf_bytes(&e->file_text), BYTES(SAVED_COMMENT));
+    if (!digests.size) return;
+    struct users *before = users_decode(buf_bytes(&e->recorded.users)),
+                 *after = users_decode(buf_bytes(&e->present.users));
+    SCOPED_BUF text = {}, digest = {};
+    for (uint32_t i = 0; i < after->count; i++) {
+        const struct user *u = after->user[i];
+        buf_clear(&digest);
+        put_digest(n, u, &digest);
+        if (!has_word(digests, buf_bytes(&digest))) u = users_find(before, bytes_str(u->name));
+        if (u) put_line(u, &text);
+    }
+    for (uint32_t i = 0; i < before->count; i++)
+        if (!users_find(after, bytes_str(before->user[i]->name))) put_line(before->user[i], &text);
+    users_release(before);
+    users_release(after);
+    SCOPED_BUF row = {};
+    load_onto(BYTES(""), buf_bytes(&text), &row);
+    if (row.size) replace(&e->recorded.users, buf_bytes(&row));
+    refresh_users(n);
+}
+
 bool file_edits_start(struct node *n, bool founds, char *error, size_t error_size)
 {
     struct file_edits *e = n->access.edits;
@@ -201,6 +260,7 @@ bool file_edits_start(struct node *n, bool founds, char *error, size_t error_siz
                  "lines back, or add a comment line to confirm the deletion");
         return false;
     }
+    if (e->users_are_pending) record_saved_lines(n);
     if (!e->has_users_file && e->recorded.users.size && !note_missing_file(n)) {
         snprintf(error, error_size,
                  "this node's options no longer define ACL users, but its former users could still "
@@ -262,10 +322,8 @@ void file_edits_load_record(struct node *n, struct reader *in)
 static struct users_edit pending_edit(const struct node *n)
 {
     const struct file_edits *e = n->access.edits;
-    /* Only one lane learns of ACL LOAD or ACL SAVE, so the records of the others are outdated. */
-    bool is_only_file = hosts_is_alone(n) && n->config.lanes.count <= 1;
     return (struct users_edit){buf_bytes(&e->recorded.users), buf_bytes(&e->users_text),
-                               e->deletions, is_only_file};
+                               e->deletions, is_only_file(n)};
 }
 
 static void record_users(struct node *n, const struct users *cluster)
