@@ -213,9 +213,10 @@ static int dir_make(const char *path)
     return error;
 }
 
-static bool is_copy_of_manifest(DIR *ingest, const char *name)
+static bool is_copy(DIR *ingest, const char *name)
 {
     char original[NAME_MAX + 4];
+    if (strcmp(name, PLANES_COPY) == 0) return true;
     (void)snprintf(original, sizeof original, "../%s", name);
     return starts_with(name, MANIFEST_PREFIX) && faccessat(dirfd(ingest), original, F_OK, 0) == 0;
 }
@@ -229,7 +230,7 @@ static int dir_clear(const char *path)
     int error = 0;
     struct dirent *entry;
     while ((entry = readdir(dir)))
-        if (entry->d_name[0] != '.' && !is_copy_of_manifest(dir, entry->d_name) &&
+        if (entry->d_name[0] != '.' && !is_copy(dir, entry->d_name) &&
             unlinkat(dirfd(dir), entry->d_name, 0) != 0 && errno != ENOENT)
             error = -errno;
     (void)closedir(dir);
@@ -419,7 +420,8 @@ static bool views_start(struct engine_rocks *r, const struct rocks_repair *repai
     bypass_stand_ins(r);
     if (repair)
         buf_append_bytes(&stored, rocks_repair_planes(repair));
-    else if (rocks_get_with(r, r->read_blocking, BYTES(PLANES_KEY), &stored) == ENGINE_E_IO)
+    else if (rocks_get_with(r, r->read_blocking, BYTES(PLANES_KEY), &stored) == ENGINE_E_IO &&
+             !rocks_planes_read_copy(r, &stored))
         return false;
     if (planes_decode(&planes, buf_bytes(&stored)))
         r->views = rocks_views_new(r->db, r->dead, &planes);
@@ -464,7 +466,8 @@ static bool views_open(struct engine_rocks *r, const struct rocks_repair *repair
                        size_t error_size)
 {
     if (views_start(r, repair)) return true;
-    open_error(r, "Corruption: its map of key ranges is unreadable", error, error_size);
+    open_error(r, "Corruption: both copies of its map of key ranges are unreadable", error,
+               error_size);
     return false;
 }
 
@@ -496,6 +499,8 @@ static bool open_for_writing(struct engine_rocks *r, char *error, size_t error_s
         open_error(r, strerror(-failed), error, error_size);
     } else if (!views_open(r, repair, error, error_size)) {
         failed = -EBADMSG;
+    } else if ((failed = rocks_planes_settle(r))) {
+        open_error(r, strerror(-failed), error, error_size);
     } else if (repair && !repair_finish(r, repair, error, error_size)) {
         failed = -EIO;
     } else if (!rocks_fs_find_plain_files(r->fs, why, sizeof why)) {

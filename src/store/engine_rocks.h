@@ -16,7 +16,8 @@
 #include <rocksdb/c.h>
 #include <stdatomic.h>
 
-#define RESERVE_KEPT_DIVISOR 4 /* This part of the reserve is only for essential files. */
+#define PLANES_COPY          "planes" /* A file in INGEST_DIR. */
+#define RESERVE_KEPT_DIVISOR 4        /* This part of the reserve is only for essential files. */
 /* Disk space kept free for RocksDB's manifest, which reaches slightly over 4 MiB. */
 #define MANIFEST_RESERVE_BYTES (8u << 20)
 
@@ -214,6 +215,16 @@ int rocks_ingest(struct engine *e, struct engine_source *source);
 uint64_t rocks_renew_view(void *ctx);
 bool rocks_ingest_deletion(void *ctx, struct bytes key);
 struct engine_erasure rocks_erase(struct engine *e, bool restart);
+
+/* ---- engine_rocks_planes.c; no ingestion may run during these calls ---- */
+
+/* Appends the encoded map to `out`. Returns false unless the copy is intact and suits the store. */
+[[nodiscard]] bool rocks_planes_read_copy(struct engine_rocks *r, struct buf *out);
+/* Call it before the ingestion that stores `next`. Returns 0 or a negative errno. */
+[[nodiscard]] int rocks_planes_announce(struct engine_rocks *r, const struct planes *next);
+/* Call it after that, whatever has failed, and after opening the store. If it returns a negative
+ * errno, a wrong copy may remain, so that nothing more may be ingested. */
+[[nodiscard]] int rocks_planes_settle(struct engine_rocks *r);
 
 /* ---- engine_rocks_space.c ---- */
 

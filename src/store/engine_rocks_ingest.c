@@ -441,6 +441,16 @@ static void ingest_above_damage(struct ingest *g)
     rocksdb_release_snapshot(r->db, snapshot);
 }
 
+static void settle_planes(struct engine_rocks *r)
+{
+    if (!rocks_planes_settle(r)) return;
+    r->needs_reopen = true;
+    if (r->fatal)
+        r->fatal(r->ctx, "the storage engine can neither write nor delete its file " INGEST_DIR
+                         "/" PLANES_COPY "; the node is exiting and has lost no data; fix the disk "
+                         "and restart the node");
+}
+
 /* Adds the files to the store, and publishes `next` unless it is NULL. */
 static int ingest_commit(struct ingest *g, struct rocks_view *next)
 {
@@ -451,6 +461,12 @@ static int ingest_commit(struct ingest *g, struct rocks_view *next)
             "the disk is too full to leave space for RocksDB's manifest; free some disk space");
         return -ENOSPC;
     }
+    int error = next ? rocks_planes_announce(r, &next->planes) : 0;
+    if (error) {
+        rocks_note_error(r, "copying the map of key ranges", strerror(-error));
+        settle_planes(r);
+        return error;
+    }
     bool entered = rocks_gate_enter(r->db, g->extent, g->count);
     if (!entered) ingest_cover(g);
     if (next) rocks_views_freeze(r->views);
@@ -460,6 +476,7 @@ static int ingest_commit(struct ingest *g, struct rocks_view *next)
         ingest_above_damage(g);
     if (next) rocks_views_publish(r->views, g->error ? NULL : next);
     if (entered) rocks_gate_leave();
+    if (next) settle_planes(r);
     return 0;
 }
 

@@ -1,17 +1,11 @@
 #include "store/rocks_repair.h"
+#include "store/rocks_own_file.h"
 #include "base/assert.h"
-#include "base/hash.h"
 #include "base/mem.h"
 
 #include <errno.h>
-#include <fcntl.h>
-#include <stdio.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
-#define MAGIC          0x646e656d646f6e79ull /* "ynodmend" */
-#define HEADER_SIZE    16
-#define FILE_BYTES_MAX (256u << 20) /* A larger plan file is treated as corrupt. */
+#define MAGIC 0x646e656d646f6e79ull /* "ynodmend" */
 
 struct rocks_repair {
     struct buf bytes;
@@ -23,19 +17,9 @@ struct rocks_repair {
     struct engine_source source;
 };
 
-static void path_in(struct buf *out, const char *path, const char *name)
+static struct rocks_own_file plan_file(struct rocks_fs *fs, const char *path)
 {
-    buf_printf(out, "%s/%s", path, name);
-    buf_u8(out, 0);
-}
-
-static int dir_sync(const char *path)
-{
-    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0) return -errno;
-    int error = fsync(fd) == 0 ? 0 : -errno;
-    (void)close(fd);
-    return error;
+    return (struct rocks_own_file){fs, path, "mend", MAGIC};
 }
 
 /* ---- writing ---- */
@@ -75,23 +59,10 @@ static int put_rows(struct buf *out, struct engine *e, struct engine_source *sou
     return result == ENGINE_ABSENT ? source->error : -EIO;
 }
 
-static int file_write(struct rocks_fs *fs, const char *path, struct bytes bytes)
-{
-    struct buf new = {0}, name = {0};
-    path_in(&new, path, "mend.new");
-    path_in(&name, path, "mend");
-    int error = rocks_fs_write_file(fs, (char *)new.data, bytes.data, bytes.size);
-    if (!error && rename((char *)new.data, (char *)name.data) != 0) error = -errno;
-    if (!error) error = dir_sync(path);
-    buf_deinit(&new);
-    buf_deinit(&name);
-    return error;
-}
-
 int rocks_repair_write(struct rocks_fs *fs, const char *path, struct engine *e, struct bytes planes,
                        const uint64_t *file, uint32_t count, struct engine_source *source)
 {
-    struct buf body = {0}, rows = {0}, whole = {0};
+    struct buf body = {0}, rows = {0};
     uint32_t row_count = 0;
     buf_u32(&body, count);
     for (uint32_t i = 0; i < count; i++) buf_u64(&body, file[i]);
@@ -104,31 +75,13 @@ int rocks_repair_write(struct rocks_fs *fs, const char *path, struct engine *e, 
     int error = put_rows(&rows, e, source, &row_count);
     buf_u32(&body, row_count);
     buf_append_bytes(&body, buf_bytes(&rows));
-    buf_u64(&whole, MAGIC);
-    buf_u64(&whole, hash64(buf_bytes(&body), 0));
-    buf_append_bytes(&whole, buf_bytes(&body));
-    if (!error) error = file_write(fs, path, buf_bytes(&whole));
+    if (!error) error = rocks_own_file_write(plan_file(fs, path), buf_bytes(&body));
     buf_deinit(&body);
     buf_deinit(&rows);
-    buf_deinit(&whole);
     return error;
 }
 
 /* ---- reading ---- */
-
-static int file_read(struct rocks_fs *fs, const char *path, struct buf *out)
-{
-    SCOPED_BUF name = {0};
-    struct stat st;
-    path_in(&name, path, "mend");
-    int error = stat((char *)name.data, &st) == 0 ? 0 : -errno;
-    if (!error && st.st_size > FILE_BYTES_MAX) error = -EBADMSG;
-    size_t size = error ? 0 : (size_t)st.st_size;
-    if (!error) error = rocks_fs_read_file(fs, (char *)name.data, buf_reserve(out, size), &size);
-    if (!error) out->size = size;
-    if (!error && out->size < HEADER_SIZE) error = -EBADMSG;
-    return error;
-}
 
 static bool repair_next(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
 {
@@ -144,8 +97,6 @@ static bool repair_next(void *ctx, struct bytes *key, struct bytes *value, bool 
 static bool repair_parse(struct rocks_repair *m)
 {
     struct reader r = reader_of(buf_bytes(&m->bytes));
-    uint64_t magic = reader_u64(&r), checksum = reader_u64(&r);
-    if (magic != MAGIC || checksum != hash64(bytes_of(r.at, reader_remaining(&r)), 0)) return false;
     m->file_count = reader_u32(&r);
     if (m->file_count > reader_remaining(&r) / 8) return false;
     m->file = mem_alloc((m->file_count + 1) * sizeof *m->file);
@@ -168,7 +119,7 @@ static bool repair_parse(struct rocks_repair *m)
 struct rocks_repair *rocks_repair_read(struct rocks_fs *fs, const char *path, int *error)
 {
     struct rocks_repair *m = mem_zalloc(sizeof *m);
-    *error = file_read(fs, path, &m->bytes);
+    *error = rocks_own_file_read(plan_file(fs, path), &m->bytes);
     if (!*error && !repair_parse(m)) *error = -EBADMSG;
     if (!*error) return m;
     rocks_repair_free(m);
@@ -194,10 +145,7 @@ const struct engine_source *rocks_repair_source(struct rocks_repair *m)
 
 int rocks_repair_end(const char *path)
 {
-    SCOPED_BUF name = {0};
-    path_in(&name, path, "mend");
-    int error = unlink((char *)name.data) == 0 ? 0 : -errno;
-    return error ? error : dir_sync(path);
+    return rocks_own_file_remove(plan_file(NULL, path));
 }
 
 void rocks_repair_free(struct rocks_repair *m)

@@ -137,6 +137,18 @@ FileKeys::Open through_store(rocksdb::DB *db, const Identity &file)
     };
 }
 
+/* Returns nullptr if the file's properties are unreadable. */
+std::shared_ptr<const rocksdb::TableProperties> properties_of(rocksdb::DB *db,
+                                                              const rocksdb::LiveFileMetaData &file)
+{
+    string first_end = file.smallestkey + '\0';
+    rocksdb::Range first(file.smallestkey, first_end);
+    rocksdb::TablePropertiesCollection near;
+    db->GetPropertiesOfTablesInRange(db->DefaultColumnFamily(), &first, 1, &near)
+        .PermitUncheckedError();
+    return near[file.db_path + file.name];
+}
+
 /* Reads one state of the store up to `hi`, with and without some files. */
 class Readers
 {
@@ -304,16 +316,12 @@ struct rocks_salvage {
     {
         string first_end = file.smallestkey + '\0';
         rocksdb::Range first(file.smallestkey, first_end);
-        rocksdb::TablePropertiesCollection near;
-        db->GetPropertiesOfTablesInRange(db->DefaultColumnFamily(), &first, 1, &near)
-            .PermitUncheckedError();
-        auto known = near.find(file.db_path + file.name);
-        if (known != near.end()) files.insert(identity_of(*known->second));
-        if (known == near.end() || !opens(first, identity_of(*known->second)))
-            lost_files.insert(file.file_number);
-        if (known == near.end() || !rocks_classes_of_file(*known->second, class_slots.data()))
+        auto known = properties_of(db, file);
+        if (known) files.insert(identity_of(*known));
+        if (!known || !opens(first, identity_of(*known))) lost_files.insert(file.file_number);
+        if (!known || !rocks_classes_of_file(*known, class_slots.data()))
             class_slots.fill(UINT8_MAX);
-        ranges.push_back({file.smallestkey, file.largestkey + '\0', known == near.end()});
+        ranges.push_back({file.smallestkey, file.largestkey + '\0', !known});
     }
 
     /* Moves `from` forward, to `hi` at most. */
@@ -408,7 +416,9 @@ bool rocks_salvage_step(struct rocks_salvage *s, uint64_t bytes,
     return !s->ranges.empty();
 }
 
-/* Each file has its own reader, because one that does not open fails any iterator of the store. */
+/* Each file has its own reader, because one that does not open fails the store's iterators. Such a
+ * reader rejects a file with one bad partition of its index or filter, which the store may accept.
+ * If the store cannot open the file either, no point read finds a row in it. */
 void rocks_salvage_each_key(rocksdb_t *db, struct rocks_slice lo, struct rocks_slice hi,
                             void (*each)(void *ctx, struct rocks_slice key), void *ctx)
 {
@@ -422,9 +432,13 @@ void rocks_salvage_each_key(rocksdb_t *db, struct rocks_slice lo, struct rocks_s
             const string end = std::min(f.largestkey + '\0', head + string(hi.data, hi.size));
             if (from >= end) continue;
             rocksdb::SstFileReader file(db->rep->GetOptions());
-            if (!file.Open(f.db_path + f.name).ok()) break;
-            FileKeys keys([&](const rocksdb::ReadOptions &read) { return file.NewIterator(read); },
-                          from, end);
+            FileKeys::Open open = [&](const auto &read) { return file.NewIterator(read); };
+            if (!file.Open(f.db_path + f.name).ok()) {
+                auto known = properties_of(db->rep, f);
+                if (!known) break;
+                open = through_store(db->rep, identity_of(*known));
+            }
+            FileKeys keys(open, from, end);
             for (string key; (key = keys.key()) != end; keys.next()) each(ctx, slice_of(key));
         }
     }

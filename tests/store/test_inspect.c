@@ -137,13 +137,96 @@ TEST(a_missing_file_costs_only_its_keys_if_the_copy_confirms_the_manifest)
     world_remove_dir(s.dir);
 }
 
+TEST(the_copy_of_the_map_of_planes_replaces_a_lost_one_and_revives_no_dropped_row)
+{
+    struct store s;
+    struct engine_range dropped = {BYTES("ka"), BYTES("kb")};
+    struct engine_source wipe = {engine_no_rows, nullptr, &dropped, 1};
+    store_init(&s);
+    s.options.drop_bytes_min = 1;
+    struct engine *e = engine_rocks_open(&s.options, s.error, sizeof s.error);
+    struct engine_snapshot *keeps_garbage = e->ops->snapshot_new(e);
+    assert_int_equal(engine_ingest(e, &wipe), 0);
+    e->ops->snapshot_free(e, keeps_garbage);
+    engine_close(e);
+    cut(&s, "ingest/planes", 0); /* As in a store of an earlier release. */
+    engine_close(engine_rocks_open(&s.options, s.error, sizeof s.error));
+    cut(&s, "*.sst", 0);
+
+    e = engine_rocks_inspect(&s.options, s.error, sizeof s.error).engine;
+    assert_true(e && get(e, "ka") == ENGINE_ABSENT && get(e, "kb") == ENGINE_FOUND);
+    engine_close(e);
+    cut(&s, "ingest/planes", 1);
+    assert_null(engine_rocks_inspect(&s.options, s.error, sizeof s.error).engine);
+    assert_non_null(strstr(s.error, "map of key ranges"));
+    world_remove_dir(s.dir);
+}
+
+static constexpr unsigned ROWS = 20'000;
+
+struct rows {
+    unsigned count;
+    char key[8];
+    bool is_listed[ROWS];
+};
+
+static const char *key_of(struct rows *rows, unsigned i)
+{
+    (void)snprintf(rows->key, sizeof rows->key, "m%05u", i % ROWS);
+    return rows->key;
+}
+
+static bool next_row(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)
+{
+    static const uint8_t filling[200] = {};
+    struct rows *rows = ctx;
+    *key = bytes_str(key_of(rows, rows->count));
+    *value = bytes_of(filling, sizeof filling);
+    *deleted = false;
+    return rows->count++ < ROWS;
+}
+
+static void note_listed(void *ctx, struct bytes key)
+{
+    unsigned i = 0;
+    for (size_t at = 1; at < key.size; at++) i = 10 * i + key.data[at] - '0';
+    ((struct rows *)ctx)->is_listed[i] = true;
+}
+
+TEST(every_readable_key_is_listed_although_a_partition_of_the_index_is_damaged)
+{
+    struct store s;
+    struct rows rows = {};
+    store_init(&s);
+    struct engine *e = engine_rocks_open(&s.options, s.error, sizeof s.error);
+    assert_int_equal(engine_ingest(e, &(struct engine_source){next_row, &rows}), 0);
+    engine_close(e);
+    glob_t found = find(&s, "*.sst");
+    FILE *file = fopen(found.gl_pathv[found.gl_pathc - 1], "r+");
+    assert_true(file && !fseek(file, -6000, SEEK_END) && fputs("damage", file) >= 0);
+    assert_int_equal(fclose(file), 0);
+    globfree(&found);
+
+    e = engine_rocks_inspect(&s.options, s.error, sizeof s.error).engine;
+    engine_rocks_each_key(e, (struct engine_range){BYTES("m"), BYTES("n")}, note_listed, &rows);
+    unsigned readable = 0;
+    for (unsigned i = 0; i < ROWS; i += 7) {
+        if (get(e, key_of(&rows, i)) != ENGINE_FOUND) continue;
+        assert_true(rows.is_listed[i]);
+        readable++;
+    }
+    assert_in_range(readable, 1, ROWS / 7 - 100);
+    engine_close(e);
+    world_remove_dir(s.dir);
+}
+
 TEST(only_the_manifest_in_use_has_a_copy)
 {
     struct store s;
     store_init(&s);
     engine_close(engine_rocks_open(&s.options, s.error, sizeof s.error));
 
-    glob_t found = find(&s, "{MANIFEST*,ingest/*}");
+    glob_t found = find(&s, "{MANIFEST*,ingest/MANIFEST*}");
     assert_int_equal(found.gl_pathc, 2);
     assert_string_equal(strrchr(found.gl_pathv[0], '/'), strrchr(found.gl_pathv[1], '/'));
     globfree(&found);
