@@ -213,6 +213,29 @@ static const char *time_of(uint64_t ts, char out[DATE_SIZE])
     return commit_ts_ms(ts) ? date_format(commit_ts_ms(ts), DATE_EXACT, out) : "the start";
 }
 
+/* Returns a replica with keys of the part that are newer than the backup which replaces them. */
+static const struct survivor_replica *left_out_of(const struct recovery_plan *plan,
+                                                  const struct recovery_part *p)
+{
+    if (!plan->input.salvages || !p->uses_backup || p->log) return nullptr;
+    for (uint16_t slot = p->slot_lo; slot < p->slot_hi; slot++) {
+        const struct survivor_replica *r = remnant_source(plan, slot);
+        if (r && r->end_ts > p->to_ts) return r;
+    }
+    return nullptr;
+}
+
+/* Returns a survivor whose rows the plan uses although its log may not continue them. */
+static const struct survivor *find_gap(const struct recovery_plan *plan)
+{
+    for (const struct recovery_part *p = plan->part; p < plan->part + plan->part_count; p++) {
+        const struct survivor_replica *r =
+            recovery_part_is_empty(p) ? remnant_source(plan, p->slot_lo) : p->base;
+        if (r && survivor_may_have_gap(r)) return r->survivor;
+    }
+    return nullptr;
+}
+
 static void print_part(const struct recovery_plan *plan, const struct recovery_part *p)
 {
     char slots[16], time[DATE_SIZE];
@@ -249,6 +272,17 @@ static void print_rows_at_risk(const struct recovery_plan *plan)
     bool has_empty_part = false;
     for (size_t i = 0; i < plan->part_count; i++)
         has_empty_part |= recovery_part_is_empty(&plan->part[i]);
+    for (const struct recovery_part *p = plan->part; p < plan->part + plan->part_count; p++) {
+        const struct survivor_replica *newer = left_out_of(plan, p);
+        if (newer)
+            printf("Also lost: the writes after the backup to the damaged slots %u-%u.\nKeep the "
+                   "old files of %s, because `synod recover --apart` can read their whole keys.\n",
+                   p->slot_lo, p->slot_hi - 1u, newer->survivor->name);
+    }
+    if (find_gap(plan))
+        printf("Also lost: EARLIER WRITES, although later ones are kept, because %s has lost both "
+               "its records and a part of its log.\n",
+               find_gap(plan)->name);
     if (has_empty_part)
         puts("Incomplete slots may lose idempotency tokens, so a resent write may be applied "
              "twice.");
@@ -558,6 +592,7 @@ static int note_loss(const struct recover *r)
     size_t start = line.size;
     if (recovery_part_is_empty(plan->part))
         buf_printf(&line, "any unreadable functions and search indexes, ");
+    if (find_gap(plan)) buf_printf(&line, "some writes before the damage in its log, ");
     if (empty_slots)
         buf_printf(&line, "the unreadable keys and tokens of %u slots, and ", empty_slots);
     buf_printf(&line, "all writes after %s", time_of(last_ts, time));

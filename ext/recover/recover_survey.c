@@ -478,9 +478,10 @@ void recover_survey_print(const struct recover_survey *s)
             printf("; %u slots are unreadable", d->survivor.unreadable_count);
         if (has_forked_replica(&d->survivor, 0, ARCHIVE_SLOTS))
             printf("; it has writes that its cluster has lost, and lacks later ones");
-        puts(d->survivor.log_is_damaged
-                 ? "; its log is damaged, and is used up to the first write that it may have lost"
-                 : "");
+        puts(!d->survivor.log_is_damaged ? ""
+             : d->survivor.lacks_records
+                 ? "; its log is damaged, and only its last unbroken part is used"
+                 : "; its log is damaged, and is used up to the first write that it may have lost");
         if (d->damage[0]) printf("          damaged: %s\n", d->damage);
     }
     for (struct reader map = reader_of(buf_bytes(&s->map)); next_row(&map, RING_ROW_NODE, &row);)

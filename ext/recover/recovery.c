@@ -63,8 +63,10 @@ static bool find_base(const struct planner *p, const struct choice *c, uint16_t 
                       uint64_t cut_ts, struct recovery_part *out)
 {
     const struct survivor_replica *base = base_suits(c->log, c, slot, cut_ts) ? c->log : NULL;
-    for (size_t i = 0; !base && i < p->replica_count; i++)
-        if (base_suits(p->replica[i], c, slot, cut_ts)) base = p->replica[i];
+    for (size_t i = 0; (!base || base->survivor->lacks_records) && i < p->replica_count; i++)
+        if ((!base || !p->replica[i]->survivor->lacks_records) &&
+            base_suits(p->replica[i], c, slot, cut_ts))
+            base = p->replica[i];
     *out = (struct recovery_part){.uses_backup = !base,
                                   .base = base,
                                   .log = c->log,

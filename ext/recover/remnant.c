@@ -2,8 +2,12 @@
 
 #include "base/array.h"
 #include "base/assert.h"
+#include "base/hash.h"
+#include "base/map.h"
 #include "ext/recover/remnant_trim.h"
 #include "features/backup/archive/plan.h"
+#include "shard/effects.h"
+#include "shard/key_layout.h"
 #include "store/engine_inspect.h"
 
 #include <stdio.h>
@@ -18,6 +22,13 @@ struct history {
         uint64_t until_ts; /* Its log is a part of the history up to here. */
     } * source;            /* by ascending time of their bases */
     size_t count, capacity;
+};
+
+/* What the trim needs to know about the rows. */
+struct origin {
+    struct history history;
+    const struct recovery_part *part; /* that is being trimmed */
+    struct map deleted;               /* The hashes of the elements that the logs have deleted. */
 };
 
 /* ---- the sources ---- */
@@ -106,20 +117,37 @@ static enum engine_result read_row(const struct survivor_replica *r, struct byte
     return engine_get(r->survivor->engine, key, true, value);
 }
 
-static bool is_row_known(void *ctx, struct bytes key)
+/* A row that a base has, but that was not copied, is lost. */
+static bool is_row_absent(void *ctx, struct bytes key)
 {
-    struct history *h = ctx;
+    struct origin *o = ctx;
+    struct history *h = &o->history;
     SCOPED_BUF value = {};
+    if (o->part->base || map_get(&o->deleted, hash64(key, 0))) return true;
     history_select(h, remnant_source(h->plan, be16_get(key.data)));
     for (size_t i = 0; i < h->count; i++)
-        if (read_row(h->source[i].replica, key, &value) != ENGINE_E_IO) return true;
+        if (read_row(h->source[i].replica, key, &value) == ENGINE_ABSENT) return true;
     return false;
+}
+
+static struct engine *base_before_gap(void *ctx, uint16_t slot)
+{
+    struct origin *o = ctx;
+    struct history *h = &o->history;
+    const struct survivor_replica *base = o->part->base;
+    if (base) return survivor_may_have_gap(base) ? base->survivor->engine : nullptr;
+    history_select(h, remnant_source(h->plan, slot));
+    for (size_t i = 0; i < h->count; i++)
+        if (survivor_may_have_gap(h->source[i].replica))
+            return h->source[i].replica->survivor->engine;
+    return nullptr;
 }
 
 /* ---- copying ---- */
 
 struct copy {
     struct history history;
+    struct map *deleted;
     struct replay *replay;
     char *error;
     bool has_failed;
@@ -167,25 +195,69 @@ static void copy_rows(struct copy *c, const struct survivor_replica *from)
                           (struct engine_range){bytes_of(lo, 2), bytes_of(hi, 2)}, copy_row, c);
 }
 
+/* Applies the entries in (from_ts, to_ts] to the cuts. */
+static void apply_log(struct copy *c, const struct survivor_replica *r, const struct plan_cut *cuts,
+                      size_t count, uint64_t from_ts, uint64_t to_ts)
+{
+    struct entry_value entry;
+    struct bytes value;
+    struct effect e;
+    for (size_t i = 0; !c->has_failed && i < r->count && r->log[i].ts <= to_ts; i++) {
+        if (r->log[i].ts <= from_ts) continue;
+        c->has_failed =
+            !survivor_read(r, i, &value, c->error, REPLAY_ERROR_MAX) ||
+            !replay_add_entry(c->replay, r->survivor->name, cuts, count, r->log[i].ts, value) ||
+            !entry_value_decode(value, &entry);
+        if (c->has_failed) return;
+        for (struct reader in = reader_of(entry.effects); effects_next(&in, &e) == 1;)
+            if (e.op == EFFECT_DEL && e.key.data[2] == KEYS_SUB && c->takes[be16_get(e.key.data)])
+                map_put(c->deleted, hash64(e.key, 0), c->deleted);
+    }
+}
+
 /* The logs leave no gap, because each one reaches the newest. */
 static void apply_logs(struct copy *c, uint64_t to_ts)
 {
     const struct history *h = &c->history;
-    struct bytes value;
     while (c->ts < to_ts && !c->has_failed) {
         const struct source *s = h->source;
         while (s < h->source + h->count && (s->replica->from_ts > c->ts || s->until_ts <= c->ts))
             s++;
         ASSERT(s < h->source + h->count);
-        const struct survivor_replica *r = s->replica;
         uint64_t end_ts = u64_min(s->until_ts, to_ts);
-        for (size_t i = 0; !c->has_failed && i < r->count && r->log[i].ts <= end_ts; i++)
-            c->has_failed =
-                r->log[i].ts > c->ts && !(survivor_read(r, i, &value, c->error, REPLAY_ERROR_MAX) &&
-                                          replay_add_entry(c->replay, r->survivor->name, c->cut,
-                                                           c->cut_count, r->log[i].ts, value));
+        apply_log(c, s->replica, c->cut, c->cut_count, c->ts, end_ts);
         c->ts = end_ts;
     }
+}
+
+/* Returns the longest log that has absorbed the slot by a merge at c->ts, and has not flushed that
+ * merge. The replica is nullptr if there is none. */
+static struct source find_absorber(const struct copy *c, uint16_t slot)
+{
+    const struct recovery_input *in = &c->history.plan->input;
+    struct source best = {};
+    struct survivor_span span;
+    for (size_t i = 0; i < in->survivor_count; i++) {
+        const struct survivor *s = in->survivors[i];
+        for (const struct survivor_replica *r = s->replica; r && r < s->replica + s->count; r++)
+            if (r->has_changes && !has_slot(r, slot) && survivor_span_of(r, slot, &span) &&
+                span.from_ts == c->ts && span.to_ts > best.until_ts)
+                best = (struct source){r, span.to_ts};
+    }
+    return best;
+}
+
+static void apply_absorbers(struct copy *c)
+{
+    for (const struct plan_cut *cut = c->cut; cut < c->cut + c->cut_count; cut++)
+        for (struct plan_cut run = *cut; run.slot_lo < cut->slot_hi; run.slot_lo = run.slot_hi) {
+            struct source s = find_absorber(c, run.slot_lo);
+            for (run.slot_hi = run.slot_lo + 1; run.slot_hi < cut->slot_hi; run.slot_hi++) {
+                struct source next = find_absorber(c, run.slot_hi);
+                if (next.replica != s.replica || next.until_ts != s.until_ts) break;
+            }
+            if (s.replica) apply_log(c, s.replica, &run, 1, c->ts, s.until_ts);
+        }
 }
 
 /* Each base is added at its own time in the log. The entries before a base restore rows that it has
@@ -203,13 +275,16 @@ static void add_remnant(struct copy *c, const struct survivor_replica *newest)
         copy_rows(c, h->source[i].replica);
     }
     apply_logs(c, newest->end_ts);
+    apply_absorbers(c);
 }
 
 static bool add_remnants(const void *ctx, struct replay *r, char *error)
 {
-    const struct recovery_plan *plan = ctx;
+    struct origin *origin = *(struct origin *const *)ctx;
+    const struct recovery_plan *plan = origin->history.plan;
     struct copy *c = mem_zalloc(sizeof *c);
     c->history.plan = plan;
+    c->deleted = &origin->deleted;
     c->replay = r;
     c->error = error;
     for (size_t i = 0; i < plan->input.survivor_count; i++)
@@ -225,19 +300,22 @@ static bool add_remnants(const void *ctx, struct replay *r, char *error)
 bool remnant_replay(const struct recovery_plan *plan, struct replay_options options,
                     struct replay_result *result, struct buf *losses)
 {
-    options.supplement = &(struct replay_supplement){.run = add_remnants, .ctx = plan};
-    if (!recovery_replay(plan, options, result)) return false;
-    struct history history = {plan};
-    struct remnant_trim trim = {options.engine, is_row_known,      &history,
+    struct origin origin = {{plan}}, *shared = &origin;
+    options.supplement = &(struct replay_supplement){.run = add_remnants, .ctx = &shared};
+    bool good = recovery_replay(plan, options, result);
+    struct remnant_trim trim = {options.engine, is_row_absent,     base_before_gap, &origin,
                                 result->now_ms, result->objid_max, losses};
     int failed = 0;
-    for (const struct recovery_part *p = plan->part; p < plan->part + plan->part_count; p++)
-        if (!failed && recovery_part_is_empty(p))
+    for (size_t i = 0; good && !failed && i < plan->part_count; i++) {
+        const struct recovery_part *p = origin.part = &plan->part[i];
+        if (recovery_part_is_empty(p) || (p->base && p->base->survivor->lacks_records))
             failed = remnant_trim(&trim, p->slot_lo, p->slot_hi);
-    mem_free(history.source);
+    }
+    mem_free(origin.history.source);
+    map_deinit(&origin.deleted);
     if (failed)
         (void)snprintf(result->error, sizeof result->error,
                        "cannot store the keys of the damaged slots: %s; check the disk",
                        strerror(-failed));
-    return !failed;
+    return good && !failed;
 }

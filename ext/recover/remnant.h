@@ -18,7 +18,8 @@
                                                             uint16_t slot);
 
 /* Like recovery_replay, but also fills the empty parts of the plan with their remnants. The
- * survivors' engines must be on RocksDB. Appends lines about the incomplete values to `losses`. */
+ * survivors' engines must be on RocksDB. Checks the values of those parts, and of the parts whose
+ * base has lost its record. Appends lines about the incomplete values to `losses`. */
 [[nodiscard]] bool remnant_replay(const struct recovery_plan *plan, struct replay_options options,
                                   struct replay_result *result, struct buf *losses);
 

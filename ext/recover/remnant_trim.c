@@ -16,7 +16,8 @@ struct work {
     struct remnant_trim *trim;
     struct replay_batch *batch;
     struct map kept; /* The hashes of the expiry rows, and of the elements' prefixes, that stay. */
-    int failed;      /* 0 or a negative errno */
+    struct map after_gap; /* The hashes of the keys whose values have only rows from the log. */
+    int failed;           /* 0 or a negative errno */
 
     /* For the current row. */
     struct view view;
@@ -44,7 +45,7 @@ static enum engine_result fetch_element(void *ctx, struct bytes key, struct buf 
     struct work *w = ctx;
     enum engine_result result = get(w, key, value);
     if (result != ENGINE_ABSENT) return result;
-    return w->may_be_sparse && w->trim->is_known(w->trim->ctx, key) ? ENGINE_ABSENT : ENGINE_E_IO;
+    return w->may_be_sparse && w->trim->is_absent(w->trim->ctx, key) ? ENGINE_ABSENT : ENGINE_E_IO;
 }
 
 static enum view_result get_copy(void *ctx, struct bytes key, struct bytes *value)
@@ -108,7 +109,7 @@ static enum value_fate judge_value(struct work *w, struct bytes key, struct byte
     if (!is_valid && (!is_collection || value_check(nullptr, key, value) != VALUE_VALID))
         return FATE_DELETED;
     struct value_rescue rescue = {fetch_element, w, .view = &w->view};
-    w->may_be_sparse = !is_collection;
+    w->may_be_sparse = !is_collection && !map_get(&w->after_gap, hash64(key, 0));
     enum value_fate fate = value_rescue(&rescue, o);
     if (rescue.has_failed || w->view.missed) w->failed = -EIO;
     if (rescue.loses_groups) note_loss(w, key, "the consumer groups of ");
@@ -153,6 +154,60 @@ static void visit_owner(struct work *w, struct bytes key, struct bytes value)
 {
     if (keys_is_meta(key)) judge_key(w, key, value);
     if (key.data[2] == KEYS_IDEMPOTENCY) index_token(w, key);
+}
+
+/* ---- values that span a gap in the log ---- */
+
+enum element_action : uint8_t { ELEMENTS_FIND, ELEMENTS_COMPARE, ELEMENTS_DELETE, ELEMENTS_COPY };
+
+/* Returns ENGINE_ABSENT at the end of the value's rows in `from`. ELEMENTS_FIND stops at the first
+ * row, and ELEMENTS_COMPARE at the first that `base` does not have alike. */
+static enum engine_result each_element(struct work *w, struct engine *from, const struct object *o,
+                                       enum element_action action, struct engine *base)
+{
+    SCOPED_BUF lo = {}, hi = {}, old = {};
+    struct engine_iter *it = nullptr;
+    struct bytes key, value;
+    keys_sub(&lo, o->slot, o->objid, (struct bytes){});
+    keys_sub(&hi, o->slot, o->objid + 1, (struct bytes){});
+    enum engine_result result =
+        engine_iter_new(from, buf_bytes(&lo), buf_bytes(&hi), false, true, &it);
+    while (result == ENGINE_FOUND &&
+           (result = engine_iter_next(from, it, &key, &value)) == ENGINE_FOUND) {
+        if (action == ELEMENTS_FIND) break;
+        if (action == ELEMENTS_COMPARE && (engine_get(base, key, true, &old) != ENGINE_FOUND ||
+                                           !bytes_equal(value, buf_bytes(&old))))
+            break;
+        if (action == ELEMENTS_DELETE) replay_batch_del(w->batch, key);
+        if (action == ELEMENTS_COPY) replay_batch_put(w->batch, key, value);
+        flush(w, BATCH_BYTES_MAX);
+    }
+    if (it) engine_iter_free(from, it);
+    if (result == ENGINE_E_IO && from == w->trim->engine) w->failed = -EIO;
+    return result;
+}
+
+static void visit_across_gap(struct work *w, struct bytes key, struct bytes value)
+{
+    struct engine *engine = w->trim->engine, *base;
+    SCOPED_BUF stored = {};
+    char name[VALUE_NAME_MAX];
+    struct object o, old;
+    if (!keys_is_meta(key) || !object_decode(key, value, &o) || !o.objid ||
+        !(base = w->trim->base_before_gap(w->trim->ctx, o.slot)))
+        return;
+    bool is_in_base = engine_get(base, key, true, &stored) == ENGINE_FOUND &&
+                      object_decode(key, buf_bytes(&stored), &old) && old.objid == o.objid;
+    if (!is_in_base && each_element(w, base, &o, ELEMENTS_FIND, nullptr) == ENGINE_ABSENT)
+        return map_put(&w->after_gap, hash64(key, 0), w);
+    if (is_in_base && old.count == o.count && bytes_equal(old.string, o.string) &&
+        each_element(w, engine, &o, ELEMENTS_COMPARE, base) == ENGINE_ABSENT)
+        return;
+    if (!is_in_base || each_element(w, engine, &o, ELEMENTS_DELETE, nullptr) != ENGINE_ABSENT ||
+        each_element(w, base, &o, ELEMENTS_COPY, nullptr) != ENGINE_ABSENT)
+        return note_loss(w, key, ""), replay_batch_del(w->batch, key);
+    replay_batch_put(w->batch, key, buf_bytes(&stored));
+    buf_printf(w->trim->losses, "Lost: the latest writes to %s.\n", value_name(key, name));
 }
 
 /* ---- the rows that depend on them ---- */
@@ -203,11 +258,13 @@ int remnant_trim(struct remnant_trim *trim, uint16_t slot_lo, uint16_t slot_hi)
     view_init(&w.view);
     keys_slot(&lo, slot_lo);
     keys_slot(&hi, slot_hi);
+    visit_rows(&w, (struct engine_range){buf_bytes(&lo), buf_bytes(&hi)}, visit_across_gap);
     visit_rows(&w, (struct engine_range){buf_bytes(&lo), buf_bytes(&hi)}, visit_owner);
     visit_rows(&w, (struct engine_range){buf_bytes(&lo), buf_bytes(&hi)}, visit_dependant);
     view_deinit(&w.view);
     row_copies_free(&w.copies);
     map_deinit(&w.kept);
+    map_deinit(&w.after_gap);
     replay_batch_free(w.batch);
     return w.failed;
 }

@@ -71,12 +71,43 @@ static void replica_deinit(struct survivor_replica *r)
     range_set_deinit(&r->holes);
 }
 
+/* Appends the readable rows of one type from the cluster map in slot 0. */
+static void read_stored_map(struct engine *engine, uint8_t type, struct buf *map)
+{
+    SCOPED_BUF lo = {}, hi = {};
+    struct engine_iter *it;
+    struct bytes key, value;
+    keys_system(&lo, bytes_of(&type, 1));
+    keys_system(&hi, bytes_of(&(uint8_t){type + 1}, 1));
+    if (engine_scan_new(engine, nullptr, buf_bytes(&lo), buf_bytes(&hi), &it) != ENGINE_FOUND)
+        return;
+    while (engine_iter_next(engine, it, &key, &value) == ENGINE_FOUND) buf_blob(map, value);
+    engine_iter_free(engine, it);
+}
+
+/* Returns 0 unless the cluster has only one node. */
+static uint16_t only_node(struct bytes rows)
+{
+    struct ring_row row;
+    uint16_t node = 0;
+    for (struct reader map = reader_of(rows);
+         reader_remaining(&map) && ring_row_decode(reader_blob(&map), &row);) {
+        if (row.type != RING_ROW_NODE || row.node.state == RING_NODE_REMOVED) continue;
+        if (node) return 0;
+        node = row.node.id;
+    }
+    return node;
+}
+
 /* A learner may lack a part of its rows. */
 static bool list_from_map(struct survivor *s)
 {
     struct ring_row row;
+    SCOPED_BUF rows = buf_copy(s->map);
+    if (!s->map.size) read_stored_map(s->engine, RING_ROW_GROUP, &rows);
+    if (!s->node) s->node = only_node(s->map);
     while (s->count) replica_deinit(&s->replica[--s->count]);
-    for (struct reader map = reader_of(s->map);
+    for (struct reader map = reader_of(buf_bytes(&rows));
          reader_remaining(&map) && ring_row_decode(reader_blob(&map), &row);) {
         if (row.type != RING_ROW_GROUP || row.group.state != RING_GROUP_SERVING) continue;
         const struct ring_group *g = &row.group;

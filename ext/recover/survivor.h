@@ -86,6 +86,12 @@ struct survivor {
 bool survivor_open(struct survivor *s, char *error, size_t error_size);
 void survivor_close(struct survivor *s);
 
+/* Returns true if entries may be missing between the replica's rows and its log. */
+static inline bool survivor_may_have_gap(const struct survivor_replica *r)
+{
+    return r->survivor->lacks_records && r->survivor->log_is_damaged && !r->survivor->is_witness;
+}
+
 /* Returns true if the replica's base has all rows of the slot. */
 bool survivor_has_rows(const struct survivor_replica *r, uint16_t slot);
 

@@ -9,15 +9,17 @@
 /* The check of a collection frees the rows that it has read once they exceed this size. */
 static constexpr size_t CHECKED_BYTES_MAX = 4U << 20;
 
-/* The result stays valid until w->copies is freed. */
+/* The result stays valid until w->copies is freed. A check reads only rows that must exist, and the
+ * types assert that, so an absent row counts as lost. */
 static enum view_result get_copy(void *ctx, struct bytes key, struct bytes *value)
 {
     struct value_rescue *w = ctx;
     SCOPED_BUF read = {0};
     if (row_copies_find(&w->copies, key, value)) return VIEW_FOUND;
     enum engine_result result = w->fetch(w->ctx, key, &read);
-    if (result == ENGINE_FOUND) *value = row_copies_add(&w->copies, key, buf_bytes(&read));
-    return result == ENGINE_FOUND ? VIEW_FOUND : result == ENGINE_ABSENT ? VIEW_ABSENT : VIEW_MISS;
+    if (result != ENGINE_FOUND) return VIEW_MISS;
+    *value = row_copies_add(&w->copies, key, buf_bytes(&read));
+    return VIEW_FOUND;
 }
 
 static void check_begin(struct value_rescue *w, struct view *v)

@@ -6,6 +6,9 @@ tool that inspects may change a file. Each refusal must name a remedy, which the
 every key that is still readable must then have its value. The same holds for collections,
 functions, indexes, tokens and users, and no remedy may lose what a command returned before it.
 
+Pairs of mishaps combine a flipped bit in any region of a file with a lost CURRENT, a bad block of
+the log, or bad records.
+
 The kinds come from the files that a node has written, so a new one is covered at once.
 
 Usage: damage.py SYNOD
@@ -24,7 +27,8 @@ from harness import Err, expect, main, run, scenario, until
 EPOLL = ("epoll",)
 BLOCK = 4096
 HARMS = ("missing", "empty", "cut short", "zeroed at its end", "flipped", "older")
-ENCRYPTED_KINDS = ("keys", "ring", "log", "engine/CURRENT", "engine/MANIFEST-N", "engine/ingest/MANIFEST-N", "rows", "records")
+ENCRYPTED_KINDS = ("keys", "ring", "log", "engine/CURRENT", "engine/MANIFEST-N", "engine/ingest/MANIFEST-N", "engine/ingest/planes", "rows", "records")
+SECOND_MISHAPS = ("no CURRENT", "bad log block", "bad records")
 
 LIBRARY = "#!lua name=l\nredis.register_function{function_name='f',callback=function() return 1 end,flags={'no-writes'}}"
 STREAM = """redis.call('xadd', KEYS[1], '1-1', 'f', 'v') redis.call('xgroup', 'create', KEYS[1], 'g', 0)
@@ -57,7 +61,8 @@ def kind_of(folder, name):
 
 class Subject:
     """A stopped node whose keys are in three places: only in the store, in the store and the log, and
-    only in the log. `older` is a copy of its directory from before most of them.
+    only in the log. `older` is a copy of its directory from before most of them. The store still has
+    overwritten values, and ranges that FLUSHALL and DEL have dropped.
     """
 
     def __init__(self, env, encrypted=False, nodes=1, groups=1):
@@ -72,16 +77,24 @@ class Subject:
         for n in self.cluster.nodes:
             n.extra = ["--profile", "small", *self.key_options]
         self.cluster.up()
+        self.past = {}  # the earlier replies to which a key may return if the log loses writes
+        self.add_hash("cleared"), self.erase(), self.do("FLUSHALL")
         self.write("old", 20), self.erase(), self.node.kill()
         shutil.copytree(self.dir, self.older)
         self.serve("--store-scale", "1024")
-        self.write("stored", 60), self.write_other_kinds(), self.erase()
+        self.write("stored", 60), self.write_other_kinds(), self.add_hash("deleted")
+        self.do("SET", "flushed:0", "overwritten"), self.do("SET", "logged3:0", "overwritten")
+        self.past["logged3:0"] = [b"overwritten"]
+        self.do("SETRANGE", "changing text", 0, value("large text")), self.do("RPUSH", "changing list", *[b"element" * 30] * 100)
+        self.erase()
         self.erased_files = {p.name for p in self.dir.glob("engine/*.sst")}
-        self.write("flushed", 30), self.flush("large")
+        self.do("DEL", "deleted"), self.write("flushed", 30), self.flush("large")
         self.flushed_end = self.log_bytes()
         self.node.kill()
         self.serve()
+        self.do("EXPIRE", "{app}sparse", 99999), self.do("EXPIRE", "{app}filter", 99999)
         for i in range(12):
+            self.change(i)
             self.write(f"logged{i}", 1)
             self.log_end[self.keys[-1]] = self.log_bytes()
         self.cluster.down() if nodes == 1 else self.node.kill()
@@ -91,6 +104,23 @@ class Subject:
             self.kinds.setdefault(kind_of(self.intact, name), []).append(name)
         self.kinds["engine"] = ["engine"]
         expect({"identity", "log", "spare log", "rows", "records", "engine/MANIFEST-N"} <= set(self.kinds), self.kinds)
+
+    def do(self, *command):
+        expect(not isinstance(reply := self.cluster.execute(*command), Err), command[0], reply)
+        return reply
+
+    def add_hash(self, key):
+        """It is large enough for the store to drop its range."""
+        self.do("HSET", key, *(word for i in range(3) for word in (i, value(f"large {key}{i}"))))
+
+    def change(self, step):
+        """Each step writes other rows of values that are in the store."""
+        for key, write, read in (("stored text", ("SETRANGE", "changing text", step * 6500, "changed"), ("GET", "changing text")),
+                                 ("stored list", ("LSET", "changing list", step * 8, "changed"), ("LRANGE", "changing list", 0, -1))):
+            self.past.setdefault(key, []).append(self.do(*read))
+            self.do(*write)
+            self.reads[key] = read, self.do(*read)
+            self.keys += [key] * (not step)
 
     def write(self, name, count):
         for key in (f"{name}:{i}" for i in range(count)):
@@ -168,10 +198,11 @@ class Subject:
         wrong = {}
         with self.node.conn() as k:
             doubtful = [key for key in self.keys if key in self.reads or k.do("GET", key) != value(key)]
+            expect(1 not in (k.do("EXISTS", "cleared"), k.do("EXISTS", "deleted")), "a deleted key has returned")
         for key in doubtful:
             read, right = self.reads.get(key) or (("GET", key), value(key))
             if (reply := self.cluster.execute(*read, node=self.node)) != right:
-                expect(re.match(GONE, reply) if isinstance(reply, Err) else reply in (None, 0, [], [0], [b"default"]), key, reply)
+                expect(re.match(GONE, reply) if isinstance(reply, Err) else reply in (None, 0, [], [0], [b"default"], *self.past.get(key, ())), key, reply)
                 wrong[key] = reply if isinstance(reply, Err) and reply.startswith("IOERR") else None
         return wrong
 
@@ -236,7 +267,8 @@ class Subject:
         stored = {key for key in self.keys if key not in self.log_end}
         if kind == "log":
             start = 0 if self.encrypted and lost.start < BLOCK else self.flushed_end
-            return {key for key, end in self.log_end.items() if lost.start < end and lost.stop > start}
+            logged = {key for key, end in self.log_end.items() if lost.start < end and lost.stop > start}
+            return logged and logged | set(self.past) - set(self.log_end)
         if kind == "engine":
             return {key for key in self.keys if not key.startswith("old")}
         if kind == "rows":
@@ -318,14 +350,69 @@ def check_cell(s, kind, harm):
     expect(set(s.served()) <= set(absent), "the repair has lost readable keys:", repair)
 
 
-def check_cells(s, cells):
+def check_cells(s, cells, check=check_cell):
     failures = []
-    for kind, harm in cells:
+    for what, harm in cells:
         try:
-            check_cell(s, kind, harm)
+            check(s, what, harm)
         except AssertionError as error:
-            failures.append(f"{kind}, {harm}: {str(error)[:900]}")
+            failures.append(f"{what}, {harm}: {str(error)[:900]}")
     expect(not failures, "\n    ".join(failures))
+
+
+def flip_at(path, at):
+    data = bytearray(path.read_bytes())
+    data[at] ^= 1
+    path.write_bytes(data)
+
+
+def places(s, rng):
+    """Yields (kind, name, offset). The filter, index, properties and footer are at the end of an SST."""
+    for kind, names in s.kinds.items():
+        for name in names if kind not in ("engine", "spare log", "keys", "LOCK", "engine/reserve") else ():
+            used = used_bytes(s.intact / name)
+            ends = (20, 100, 400, 900, 1300, 1700, 2200, 3000) if kind == "rows" else (20, 600) if kind == "records" else ()
+            offsets = {min(8, used - 1), rng.randrange(used), *(used - end for end in ends if end < used)} if used else ()
+            yield from ((kind, name, at) for at in sorted(offsets))
+
+
+def add_mishap(s, mishap, spared):
+    """Returns the keys that it may cost. The file `spared` already has a flipped bit."""
+    if mishap == "no CURRENT":
+        (s.dir / "engine/CURRENT").unlink()
+    if mishap == "bad records":
+        for name in set(s.kinds["records"]) - {spared}:
+            flip_at(s.dir / name, 8)
+    if mishap != "bad log block":
+        return set()
+    for before in (100, 400):  # The last bytes may belong to a record without a write.
+        flip_at(max(s.dir.glob("log-*"), key=used_bytes), s.log_end["logged5:0"] - before)
+    return set(s.log_end) | set(s.past)
+
+
+def obtain(s, path):
+    """Follows the remedies, and returns the keys that then lack their value."""
+    if refusal := s.start():
+        expect(follow(s, refusal, path), "only the intact file helps:", refusal)
+        s.serve()
+    if s.lacks_slot_0():
+        s.node.kill()
+        expect((done := s.recover("--yes", "--salvage")).returncode == 0, done)
+        s.serve()
+    return set(s.served())
+
+
+def check_pair(s, place, mishap):
+    """The second mishap may cost only its own keys, whatever the flipped bit has cost alone."""
+    kind, name, at = place
+    s.reset(), flip_at(s.dir / name, at)
+    allowed = obtain(s, s.dir / name)
+    expect(allowed <= s.may_lose(kind, s.dir / name, range(at, at + 1)), "the bit alone has cost", sorted(allowed))
+    s.reset(), flip_at(s.dir / name, at)
+    allowed |= add_mishap(s, mishap, name)
+    if kind == "log" and mishap == "bad records":
+        allowed |= set(s.log_end) | set(s.past)
+    expect((lost := obtain(s, s.dir / name)) <= allowed, len(lost - allowed), "readable keys are lost:", sorted(lost - allowed))
 
 
 @scenario(limit=120, backends=EPOLL, tag="ci", real_timers=True)
@@ -350,6 +437,31 @@ def no_harm_to_any_file_costs_a_readable_key(env):
 def no_harm_to_an_encrypted_file_costs_a_readable_key(env):
     s = Subject(env, encrypted=True)
     check_cells(s, [cell for cell in s.cells() if cell[0] in ENCRYPTED_KINDS])
+
+
+@scenario(limit=600, backends=EPOLL, real_timers=True)
+def a_sample_of_pairs_of_mishaps_costs_no_readable_key(env):
+    s = Subject(env, encrypted=env.rng.random() < 0.5)
+    pairs = list(itertools.product(places(s, env.rng), SECOND_MISHAPS))
+    check_cells(s, env.rng.sample(pairs, 10), check_pair)
+
+
+@scenario(limit=120, backends=EPOLL, real_timers=True)
+def a_salvage_without_records_and_with_a_gap_in_the_log_mixes_no_value(env):
+    s = Subject(env)
+    allowed = add_mishap(s, "bad records", None) | add_mishap(s, "bad log block", None)
+    said = s.recover("--yes", "--salvage").stdout
+    expect("EARLIER WRITES" in said and 'the latest writes to the key "changing text"' in said, said)
+    s.serve()
+    expect(set(s.served()) <= allowed and s.do("GET", "changing text") == value("large text"))
+
+
+@scenario(limit=120, backends=EPOLL, real_timers=True)
+def a_lone_node_without_records_is_salvaged_without_its_map_or_its_identity_too(env):
+    s = Subject(env)
+    for name in ("ring", "identity"):
+        s.reset(), add_mishap(s, "bad records", None), (s.dir / name).unlink()
+        expect(not (lost := obtain(s, s.dir / name)), name, lost)
 
 
 @scenario(limit=120, backends=EPOLL, real_timers=True)
@@ -439,7 +551,7 @@ def a_device_recovers_by_itself_and_reports_its_loss_until_the_old_files_are_del
     path.write_bytes(data)
     expect("`synod recover`" in s.start())
     s.serve("--auto-recover", "yes")
-    expect({"logged8:0"} <= set(s.served()) <= {f"logged{i}:0" for i in range(7, 12)})
+    expect({"logged8:0"} <= set(s.served()) <= {"stored text", "stored list", *(f"logged{i}:0" for i in range(7, 12))})
     s.node.kill()
     s.serve("--auto-recover", "yes")
     expect("has lost all writes after" in s.admin("status").stdout)

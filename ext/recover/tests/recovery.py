@@ -259,6 +259,24 @@ def the_backup_replaces_damaged_rows_and_a_damaged_log(env):
 
 
 @scenario(limit=180, backends=EPOLL, real_timers=True)
+def a_salvage_names_the_damaged_slots_that_come_from_a_backup_which_the_log_does_not_reach(env):
+    c = seeded(env, nodes=1, groups=1)
+    (n,) = c.nodes
+    write(n, "early"), wait_point(c), n.kill()
+    shutil.copytree(f"{env.dir}/backup", f"{env.dir}/stale")
+    write(serve(n), "gap")
+    with n.conn() as k:
+        k.pipeline([("SET", f"big:{i}", os.urandom(1000)) for i in range(2000)])
+    run([env.synod, "backup", "create", "--at", f"{n.host}:{n.port}"], check=True)
+    n.kill()
+    rows = max(pathlib.Path(n.dir, "engine").rglob("*.sst"), key=os.path.getsize)
+    flip_a_bit(rows, os.path.getsize(rows) // 3)
+    flip_a_bit(*next((path, at) for path in pathlib.Path(n.dir).glob("log-*") if (at := path.read_bytes().find(b"gap:50")) > 0))
+    c.target = ["--backup-target", f"{env.dir}/stale"]
+    expect("the writes after the backup to the damaged slots" in (plan := recover(n, "--salvage")), plan)
+
+
+@scenario(limit=180, backends=EPOLL, real_timers=True)
 def nothing_is_changed_while_nodes_run_or_the_input_is_wrong(env):
     other = seeded(env, nodes=1, groups=1)
     c = seeded(env, groups=2, nodes=5)
