@@ -54,6 +54,8 @@ struct opening {
     bool tolerates;       /* Files that RocksDB cannot open are tolerated (rocks_fs_tolerate). */
     uint64_t missing[ROCKS_DAMAGED_MAX]; /* SSTs that the manifest lists and the directory lacks. */
     uint32_t missing_count;
+    uint64_t usable[ROCKS_DAMAGED_MAX]; /* Damaged SSTs that get no stand-in. */
+    uint32_t usable_count;
     /* The results of the last attempt. */
     enum engine_condition condition;
     enum rocks_manifest_state manifest_state;
@@ -390,6 +392,8 @@ static bool find_unopenable(struct engine_rocks *r, void (*visit)(struct engine_
 
 static void file_tolerate(struct engine_rocks *r, uint64_t number)
 {
+    for (uint32_t i = 0; i < r->opening->usable_count; i++)
+        if (r->opening->usable[i] == number) return;
     rocks_fs_tolerate(r->fs, r->options, number);
 }
 
@@ -663,6 +667,41 @@ static bool should_try_again(struct engine_rocks *r, bool is_open)
            (note_missing_file(r) || (!r->opening->tolerates && find_unopenable(r, NULL)));
 }
 
+static bool opens_file(struct engine_rocks *r, uint64_t number)
+{
+    struct rocks_salvage *scan = rocks_salvage_new(r->db, &number, 1);
+    bool opens = rocks_salvage_can_open(scan, number);
+    rocks_salvage_free(scan);
+    return opens;
+}
+
+/* The store may open a file with a bad partition of its index, although no other reader does. A
+ * stand-in would cost the rows of the other partitions, so the open store *r is replaced by one
+ * with only the stand-ins that it needs. Returns false if that does not open. */
+static bool drop_needless_stand_ins(struct opening *o, struct engine_rocks **r, char *error,
+                                    size_t error_size)
+{
+    uint64_t file[ROCKS_DAMAGED_MAX];
+    uint32_t count = 0;
+    for (uint32_t i = rocks_list_damaged(*r, file); count < i;) {
+        uint64_t number = file[count];
+        if (rocks_fs_has_stand_in((*r)->fs, number) &&
+            rocks_fs_sst_bytes((*r)->fs, number) == rocks_file_describe(*r, number, NULL))
+            count++;
+        else
+            file[count] = file[--i];
+    }
+    bool works = true;
+    for (uint32_t i = 0; i < count; i++) {
+        rocks_close(&(*r)->engine);
+        o->usable[o->usable_count++] = file[i];
+        works = attempt(o, r, error, error_size) && opens_file(*r, file[i]);
+        o->usable_count -= !works;
+    }
+    if (!works) rocks_close(&(*r)->engine);
+    return works || attempt(o, r, error, error_size);
+}
+
 static struct engine *open_store(struct opening *o, char *error, size_t error_size)
 {
     ASSERT(error_size > 0);
@@ -673,6 +712,7 @@ static struct engine *open_store(struct opening *o, char *error, size_t error_si
         o->tolerates = true;
         is_open = attempt(o, &r, error, error_size);
     }
+    if (is_open && o->tolerates) is_open = drop_needless_stand_ins(o, &r, error, error_size);
     /* Only now is the manifest known, which tells a valid sequence number from a bad one. */
     if (is_open && o->tolerates) (void)find_unopenable(r, rocks_file_suspect);
     uint32_t pause_ms = o->is_read_only ? 0 : o->options->reclaim_pause_ms;

@@ -193,6 +193,16 @@ static void note_listed(void *ctx, struct bytes key)
     ((struct rows *)ctx)->is_listed[i] = true;
 }
 
+/* A negative offset counts from the end. */
+static void spoil_last_file(const struct store *s, long offset)
+{
+    glob_t found = find(s, "*.sst");
+    FILE *file = fopen(found.gl_pathv[found.gl_pathc - 1], "r+");
+    assert_true(file && !fseek(file, offset, offset < 0 ? SEEK_END : SEEK_SET));
+    assert_true(fputs("damage", file) >= 0 && !fclose(file));
+    globfree(&found);
+}
+
 TEST(every_readable_key_is_listed_although_a_partition_of_the_index_is_damaged)
 {
     struct store s;
@@ -200,12 +210,12 @@ TEST(every_readable_key_is_listed_although_a_partition_of_the_index_is_damaged)
     store_init(&s);
     struct engine *e = engine_rocks_open(&s.options, s.error, sizeof s.error);
     assert_int_equal(engine_ingest(e, &(struct engine_source){next_row, &rows}), 0);
+    spoil_last_file(&s, -6000);
+    assert_int_equal(put(e, "\xff\xff\xff"
+                            "a"),
+                     0);
+    spoil_last_file(&s, 8); /* The start notices this, and then examines all files. */
     engine_close(e);
-    glob_t found = find(&s, "*.sst");
-    FILE *file = fopen(found.gl_pathv[found.gl_pathc - 1], "r+");
-    assert_true(file && !fseek(file, -6000, SEEK_END) && fputs("damage", file) >= 0);
-    assert_int_equal(fclose(file), 0);
-    globfree(&found);
 
     e = engine_rocks_inspect(&s.options, s.error, sizeof s.error).engine;
     engine_rocks_each_key(e, (struct engine_range){BYTES("m"), BYTES("n")}, note_listed, &rows);
