@@ -34,8 +34,8 @@ struct engine_inspection {
 /* Writes a line with the cause and the remedy to `error` unless it returns an engine. */
 [[nodiscard]] struct engine_inspection
 engine_rocks_inspect(const struct engine_rocks_options *options, char *error, size_t error_size);
-/* The same, but ignores the file CURRENT, and reads the newest copy of the manifest, or else the
- * newest manifest. */
+/* The same, but ignores the file CURRENT, and reads the newest manifest or the newest copy of one,
+ * whichever has the later state. */
 [[nodiscard]] struct engine_inspection
 engine_rocks_inspect_copy(const struct engine_rocks_options *options, char *error,
                           size_t error_size);

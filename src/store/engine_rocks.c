@@ -218,7 +218,7 @@ static int dir_make(const char *path)
 static bool is_copy(DIR *ingest, const char *name)
 {
     char original[NAME_MAX + 4];
-    if (strcmp(name, PLANES_COPY) == 0) return true;
+    if (starts_with(name, PLANES_COPY) && !strchr(name, '.')) return true;
     (void)snprintf(original, sizeof original, "../%s", name);
     return starts_with(name, MANIFEST_PREFIX) && faccessat(dirfd(ingest), original, F_OK, 0) == 0;
 }
@@ -470,7 +470,7 @@ static bool views_open(struct engine_rocks *r, const struct rocks_repair *repair
                        size_t error_size)
 {
     if (views_start(r, repair)) return true;
-    open_error(r, "Corruption: both copies of its map of key ranges are unreadable", error,
+    open_error(r, "Corruption: all copies of its map of key ranges are unreadable", error,
                error_size);
     return false;
 }
@@ -787,14 +787,33 @@ static void find_manifest(const char *store, const char *folder, uint64_t *numbe
     if (dir) (void)closedir(dir);
 }
 
+/* An ingestion that overlaps no stored file does not raise the sequence number. */
+static uint64_t newest_file(struct engine *e)
+{
+    uint64_t newest = 0;
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks_of(e)->db);
+    for (int i = 0; i < rocksdb_livefiles_count(files); i++)
+        newest = u64_max(newest, rocks_file_of_error(rocksdb_livefiles_name(files, i)));
+    rocksdb_livefiles_destroy(files);
+    return newest;
+}
+
 struct engine_inspection engine_rocks_inspect_copy(const struct engine_rocks_options *options,
                                                    char *error, size_t error_size)
 {
-    SCOPED_BUF manifest = {0};
-    uint64_t number = 0;
-    find_manifest(options->path, "/" INGEST_DIR, &number, &manifest);
-    find_manifest(options->path, "", &number, &manifest);
-    return inspect(options, manifest.size ? (const char *)manifest.data : NULL, error, error_size);
+    SCOPED_BUF copy = {0}, original = {0};
+    char ignored[128];
+    find_manifest(options->path, "/" INGEST_DIR, &(uint64_t){0}, &copy);
+    find_manifest(options->path, "", &(uint64_t){0}, &original);
+    struct engine_inspection a = inspect(options, (const char *)copy.data, error, error_size),
+                             b = inspect(options, (const char *)original.data, ignored,
+                                         sizeof ignored);
+    bool is_b_newer =
+        b.engine && (!a.engine || b.sequence > a.sequence ||
+                     (b.sequence == a.sequence && newest_file(b.engine) > newest_file(a.engine)));
+    struct engine *unused = is_b_newer ? a.engine : b.engine;
+    if (unused) engine_close(unused);
+    return is_b_newer ? b : a;
 }
 
 void engine_rocks_skip_records(struct engine *e)

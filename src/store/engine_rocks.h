@@ -16,7 +16,7 @@
 #include <rocksdb/c.h>
 #include <stdatomic.h>
 
-#define PLANES_COPY          "planes" /* A file in INGEST_DIR. */
+#define PLANES_COPY          "planes" /* Begins the names of files in INGEST_DIR. */
 #define RESERVE_KEPT_DIVISOR 4        /* This part of the reserve is only for essential files. */
 /* Disk space kept free for RocksDB's manifest, which reaches slightly over 4 MiB. */
 #define MANIFEST_RESERVE_BYTES (8u << 20)
@@ -218,7 +218,7 @@ struct engine_erasure rocks_erase(struct engine *e, bool restart);
 
 /* ---- engine_rocks_planes.c; no ingestion may run during these calls ---- */
 
-/* Appends the encoded map to `out`. Returns false unless the copy is intact and suits the store. */
+/* Appends the encoded map to `out`. Returns false unless a copy is intact and suits the store. */
 [[nodiscard]] bool rocks_planes_read_copy(struct engine_rocks *r, struct buf *out);
 /* Call it before the ingestion that stores `next`. Returns 0 or a negative errno. */
 [[nodiscard]] int rocks_planes_announce(struct engine_rocks *r, const struct planes *next);

@@ -446,9 +446,10 @@ static void settle_planes(struct engine_rocks *r)
     if (!rocks_planes_settle(r)) return;
     r->needs_reopen = true;
     if (r->fatal)
-        r->fatal(r->ctx, "the storage engine can neither write nor delete its file " INGEST_DIR
-                         "/" PLANES_COPY "; the node is exiting and has lost no data; fix the disk "
-                         "and restart the node");
+        r->fatal(r->ctx,
+                 "the storage engine can neither write nor delete its files " INGEST_DIR
+                 "/" PLANES_COPY "*; the node is exiting and has lost no data; fix the disk "
+                 "and restart the node");
 }
 
 /* Adds the files to the store, and publishes `next` unless it is NULL. */

@@ -120,6 +120,19 @@ TEST(a_short_manifest_is_noticed_and_its_copy_has_the_last_batch_and_no_file_cha
     world_remove_dir(s.dir);
 }
 
+TEST(a_store_without_its_file_current_does_not_depend_on_the_copy_of_its_manifest)
+{
+    struct store s;
+    store_init(&s);
+    cut(&s, "CURRENT", 0);
+    cut(&s, "ingest/MANIFEST*", 20);
+
+    struct engine *e = engine_rocks_inspect_copy(&s.options, s.error, sizeof s.error).engine;
+    assert_true(e && get(e, "kb") == ENGINE_FOUND);
+    engine_close(e);
+    world_remove_dir(s.dir);
+}
+
 TEST(a_missing_file_costs_only_its_keys_if_the_copy_confirms_the_manifest)
 {
     struct store s;
@@ -149,14 +162,15 @@ TEST(the_copy_of_the_map_of_planes_replaces_a_lost_one_and_revives_no_dropped_ro
     assert_int_equal(engine_ingest(e, &wipe), 0);
     e->ops->snapshot_free(e, keeps_garbage);
     engine_close(e);
-    cut(&s, "ingest/planes", 0); /* As in a store of an earlier release. */
+    for (int i = 0; i < 2; i++) cut(&s, "ingest/planes*", 0); /* As in an earlier release. */
     engine_close(engine_rocks_open(&s.options, s.error, sizeof s.error));
     cut(&s, "*.sst", 0);
+    cut(&s, "ingest/planes", 1);
 
     e = engine_rocks_inspect(&s.options, s.error, sizeof s.error).engine;
     assert_true(e && get(e, "ka") == ENGINE_ABSENT && get(e, "kb") == ENGINE_FOUND);
     engine_close(e);
-    cut(&s, "ingest/planes", 1);
+    cut(&s, "ingest/planes-2", 1);
     assert_null(engine_rocks_inspect(&s.options, s.error, sizeof s.error).engine);
     assert_non_null(strstr(s.error, "map of key ranges"));
     world_remove_dir(s.dir);
