@@ -167,6 +167,7 @@ def removing_the_last_user_line_never_leaves_its_login_unnoticed(env):
     restart("requirepass newer\nuser a on >a ~* +set", "a a", ["old", "new"])
     configure("")
     refused([env.synod, "server", "--dir", env.dir, "--port", str(port), "--wal-segment-size", "8mb"], "#delete", "#keep")
+    refused([env.synod, "server", "--dir", env.dir, "--port", str(port), "--wal-segment-size", "8mb", "--acl-users", "#KEEP"], "#delete")
     restart("requirepass newer\nacl-users '#delete'", "newer", ["a a"])
     restart("user b on >b ~* +set", "b b", ["new"])
     restart("acl-users '#keep'", "b b", edits=False)

@@ -20,7 +20,7 @@ function unescape(text) {
 
 // Returns true if a shell or SQL would read this word as a comment or as a link between commands.
 function looksLikeSyntax(word, before) {
-  if (!/^#|&&|^(\|\||--|\/\/)$/.test(word)) return false;
+  if (!/^(#|\/[/*]|--([a-z]|$))|&&|^(\|\|?|&)$/i.test(word)) return false;
   const [name, ...rest] = unwrap(before);
   if (word === "#" && /^SORT(_RO)?$/.test(name) && /^GET$/i.test(rest.at(-1))) return false;
   return name !== "ACL" || !/^#[0-9a-f]{64}$/i.test(word);

@@ -15,8 +15,8 @@ constexpr uint64_t RETRY_NS = 1000 * MS;
 constexpr size_t NAMES_BYTES_MAX = 100; /* in a log line */
 constexpr uint8_t USERS_EDIT_CLUSTER_VERSION = 28;
 
-#define KEEP_COMMENT  "#keep"
-#define SAVED_COMMENT "#saved"
+#define KEEP_COMMENT   "#keep"
+#define DELETE_COMMENT "#delete"
 
 struct file_contents {
     struct buf users;    /* a row of redis/acl/users.h; empty without an ACL file */
@@ -55,12 +55,13 @@ static void load_onto(struct bytes row, struct bytes text, struct buf *out)
     users_release(all);
 }
 
-/* Returns the rest of the line that begins with the word `comment`, or empty bytes. */
-static struct bytes find_comment(struct bytes text, struct bytes comment)
+/* Returns the passwords that the file's comment attributes to requirepass, or empty bytes. */
+static struct bytes saved_option(struct bytes text)
 {
     while (text.size) {
         struct bytes line = bytes_cut(&text, "\n"), word;
-        if (user_next_word(&line, &word) && bytes_equal(word, comment)) return line;
+        if (user_next_word(&line, &word) && bytes_equal(word, BYTES(FILE_EDITS_OPTION_COMMENT)))
+            return line;
     }
     return (struct bytes){};
 }
@@ -78,8 +79,7 @@ static void without_option(const struct node *n, struct bytes text, struct buf *
 {
     struct users *recorded = users_decode(buf_bytes(&n->access.edits->recorded.users));
     bool follows_option = n->access.password.size && recorded->user[0]->nopass;
-    struct bytes saved =
-        follows_option ? find_comment(text, BYTES(FILE_EDITS_OPTION_COMMENT)) : BYTES("");
+    struct bytes saved = follows_option ? saved_option(text) : BYTES("");
     users_release(recorded);
     buf_clear(out);
     while (text.size) {
@@ -122,10 +122,10 @@ static void set_present_users(struct node *n, struct bytes text)
     load_onto(BYTES(""), buf_bytes(&e->users_text), &e->present.users);
 }
 
-static bool is_keep_comment(struct bytes text)
+static bool is_only_word(struct bytes text, const char *wanted)
 {
     struct bytes word;
-    return user_next_word(&text, &word) && bytes_equal(word, BYTES(KEEP_COMMENT)) &&
+    return user_next_word(&text, &word) && bytes_equal(word, bytes_str(wanted)) &&
            !user_next_word(&text, &word);
 }
 
@@ -137,7 +137,7 @@ void file_edits_init(struct node *n, const struct bytes *users)
     for (struct reader r = reader_of(n->config.startup_settings); parameters_next(&r, &p);)
         if (setting_find(p.name, &key) && key.row->cluster_only)
             parameters_append(&e->present.settings, p.name, p.value);
-    e->keeps_users = users && is_keep_comment(*users);
+    e->keeps_users = users && is_only_word(*users, KEEP_COMMENT);
     e->has_users_file = users && !e->keeps_users;
     if (e->has_users_file) {
         replace(&e->file_text, *users);
@@ -149,7 +149,12 @@ void file_edits_init(struct node *n, const struct bytes *users)
 
 static bool would_delete_all_users(const struct file_edits *e)
 {
-    if (!e->users_are_pending || e->file_text.size) return false;
+    struct bytes text = buf_bytes(&e->file_text), word;
+    if (!e->users_are_pending || is_only_word(text, DELETE_COMMENT)) return false;
+    while (text.size) {
+        struct bytes line = bytes_cut(&text, "\n");
+        if (user_next_word(&line, &word) && bytes_equal_nocase(word, "user")) return false;
+    }
     struct users *before = users_decode(buf_bytes(&e->recorded.users));
     bool had_users = before->count > 1;
     users_release(before);
@@ -193,78 +198,20 @@ static bool note_missing_file(struct node *n)
     return true;
 }
 
-/* Only one lane learns of ACL LOAD or ACL SAVE, so the records of the others are outdated. */
-static bool is_only_file(const struct node *n)
-{
-    return hosts_is_alone(n) && n->config.lanes.count <= 1;
-}
-
-static void put_line(const struct user *u, struct buf *out)
-{
-    buf_printf(out, "user %s", u->name);
-    user_describe(u, out);
-    buf_u8(out, '\n');
-}
-
-static void put_digest(const struct node *n, const struct user *u, struct buf *out)
-{
-    SCOPED_BUF line = {};
-    put_line(u, &line);
-    buf_printf(out, "%016llx", (unsigned long long)hash64(buf_bytes(&line), n->identity.cluster));
-}
-
-void file_edits_put_saved(const struct node *n, const struct users *stored, struct buf *text)
-{
-    if (is_only_file(n)) return;
-    buf_printf(text, SAVED_COMMENT);
-    for (uint32_t i = 0; i < stored->count; i++) {
-        buf_u8(text, ' ');
-        put_digest(n, stored->user[i], text);
-    }
-    buf_u8(text, '\n');
-}
-
-/* Puts the lines that ACL SAVE wrote on another node or lane into the record. The cluster has had
- * these lines, so they are no edit, and all its changes since then are newer. */
-static void record_saved_lines(struct node *n)
-{
-    struct file_edits *e = n->access.edits;
-    struct bytes digests = find_comment(buf_bytes(&e->file_text), BYTES(SAVED_COMMENT));
-    if (!digests.size) return;
-    struct users *before = users_decode(buf_bytes(&e->recorded.users)),
-                 *after = users_decode(buf_bytes(&e->present.users));
-    SCOPED_BUF text = {}, digest = {};
-    for (uint32_t i = 0; i < after->count; i++) {
-        const struct user *u = after->user[i];
-        buf_clear(&digest);
-        put_digest(n, u, &digest);
-        if (!has_word(digests, buf_bytes(&digest))) u = users_find(before, bytes_str(u->name));
-        if (u) put_line(u, &text);
-    }
-    for (uint32_t i = 0; i < before->count; i++)
-        if (!users_find(after, bytes_str(before->user[i]->name))) put_line(before->user[i], &text);
-    users_release(before);
-    users_release(after);
-    SCOPED_BUF row = {};
-    load_onto(BYTES(""), buf_bytes(&text), &row);
-    if (row.size) replace(&e->recorded.users, buf_bytes(&row));
-    refresh_users(n);
-}
-
 bool file_edits_start(struct node *n, bool founds, char *error, size_t error_size)
 {
     struct file_edits *e = n->access.edits;
     if (would_delete_all_users(e)) {
         snprintf(error, error_size,
                  "the ACL file is empty, which would delete its users from the cluster; put its "
-                 "lines back, or add a comment line to confirm the deletion");
+                 "lines back, or write only " DELETE_COMMENT " into it to confirm the deletion");
         return false;
     }
-    if (e->users_are_pending) record_saved_lines(n);
     if (!e->has_users_file && e->recorded.users.size && !note_missing_file(n)) {
         snprintf(error, error_size,
                  "this node's options no longer define ACL users, but its former users could still "
-                 "log in; put them back, or start once with --acl-users '#delete' to delete them "
+                 "log in; put them back, or start once with --acl-users '" DELETE_COMMENT
+                 "' to delete them "
                  "from the cluster, or with --acl-users '" KEEP_COMMENT "' to keep them");
         return false;
     }
@@ -322,8 +269,10 @@ void file_edits_load_record(struct node *n, struct reader *in)
 static struct users_edit pending_edit(const struct node *n)
 {
     const struct file_edits *e = n->access.edits;
+    /* Only one lane learns of ACL LOAD or ACL SAVE, so the records of the others are outdated. */
+    bool is_only_file = hosts_is_alone(n) && n->config.lanes.count <= 1;
     return (struct users_edit){buf_bytes(&e->recorded.users), buf_bytes(&e->users_text),
-                               e->deletions, is_only_file(n)};
+                               e->deletions, is_only_file};
 }
 
 static void record_users(struct node *n, const struct users *cluster)
@@ -369,8 +318,8 @@ static void report_edit(struct node *n, const struct users *cluster)
     if (names.size)
         node_log(
             n, LOG_LEVEL_WARN,
-            "the edit of this node's ACL file applies only in part to the users %.*s, and may "
-            "have left them without a password, because the cluster's users have had other "
+            "the edit of this node's ACL file applies only in part to the users %.*s, "
+            "because the cluster's users have had other "
             "changes; ACL LOAD on this node applies the whole file and deletes all other users",
             (int)names.size, (const char *)names.data);
     else

@@ -43,9 +43,6 @@ void file_edits_put_origin(struct buf *list, struct parameter p);
 
 /* Notes that ACL LOAD has read this text. It enters the record once the cluster's users match. */
 void file_edits_note_load(struct node *n, struct bytes text);
-/* Appends the comment by which other nodes and lanes recognize the lines that ACL SAVE has written
- * for the users of the map. */
-void file_edits_put_saved(const struct node *n, const struct users *stored, struct buf *text);
 /* Notes that ACL SAVE has written this text, which is therefore no edit. */
 void file_edits_note_save(struct node *n, struct bytes text);
 /* Returns the users of a new row of the map as users_decode does, with any pending edit. */

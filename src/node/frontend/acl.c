@@ -150,7 +150,6 @@ static int write_file(struct node *n, struct buf *text)
             buf_printf(text, " #%.*s", USER_HASH_SIZE, all->user[0]->hashes.data + at);
         buf_u8(text, '\n');
     }
-    file_edits_put_saved(n, stored, text);
     users_release(stored);
     return n->config.callbacks.users_file(n->config.callbacks.ctx, true, text);
 }

@@ -30,83 +30,21 @@ static void put_pattern(struct bytes pattern, unsigned access, struct buf *rules
     if (access) buf_printf(rules, " %s%.*s", sign[access], TEXT(pattern));
 }
 
-/* Returns the part of a pattern before its first special character. */
-static struct bytes literal_start(struct bytes pattern)
-{
-    size_t size = 0;
-    while (size < pattern.size && !strchr("*?[\\", pattern.data[size])) size++;
-    return bytes_of(pattern.data, size);
-}
-
-static bool begins_with(struct bytes text, struct bytes start)
-{
-    return text.size >= start.size && bytes_equal(bytes_of(text.data, start.size), start);
-}
-
-/* Returns true only if `wide` matches every name that `narrow` matches. */
-static bool covers(struct bytes wide, struct bytes narrow)
-{
-    struct bytes prefix = literal_start(wide), start = literal_start(narrow);
-    if (prefix.size + 1 == wide.size && wide.data[prefix.size] == '*')
-        return begins_with(start, prefix);
-    return start.size == narrow.size ? bytes_glob(wide, narrow, false) : bytes_equal(wide, narrow);
-}
-
-/* Returns false only if no name matches both patterns. */
-static bool may_overlap(struct bytes a, struct bytes b)
-{
-    struct bytes start_a = literal_start(a), start_b = literal_start(b);
-    if (start_a.size == a.size) return covers(b, a);
-    if (start_b.size == b.size) return covers(a, b);
-    return begins_with(start_a, start_b) || begins_with(start_b, start_a);
-}
-
-/* Returns the access that the patterns certainly give to all names that match `wanted`. */
-static unsigned access_to(const struct buf *patterns, struct bytes wanted)
-{
-    struct bytes pattern;
-    unsigned access, all = 0;
-    for (struct reader r = reader_of(buf_bytes(patterns)); next_pattern(&r, &pattern, &access);)
-        if (covers(pattern, wanted)) all |= access;
-    return all;
-}
-
-/* Returns the access that the edit may have taken from some name that matches `own`. */
-static unsigned access_lost(struct bytes own, const struct buf *before, const struct buf *after)
-{
-    struct bytes pattern;
-    unsigned access, lost = 0;
-    for (struct reader r = reader_of(buf_bytes(before)); next_pattern(&r, &pattern, &access);)
-        if (may_overlap(pattern, own)) lost |= access & ~access_to(after, pattern);
-    return lost & ~access_to(after, own);
-}
-
-static bool loses_pattern(const struct buf *own, const struct buf *before, const struct buf *after)
-{
-    struct bytes pattern;
-    unsigned access;
-    for (struct reader r = reader_of(buf_bytes(own)); next_pattern(&r, &pattern, &access);)
-        if (access & access_lost(pattern, before, after)) return true;
-    return false;
-}
-
 static void put_patterns(const struct buf *own, const struct buf *before, const struct buf *after,
                          const char *reset, struct buf *rules)
 {
+    SCOPED_BUF kept = {};
     struct bytes pattern;
-    unsigned access;
-    bool replaces = false; /* the user has a pattern of the former line that the edit removes */
-    if (!loses_pattern(own, before, after)) return;
-    buf_printf(rules, " %s", reset);
+    unsigned access, everything = access_by(after, BYTES("*")), all_lost = 0;
     for (struct reader r = reader_of(buf_bytes(own)); next_pattern(&r, &pattern, &access);) {
-        unsigned lost = access & access_lost(pattern, before, after);
-        replaces |= (lost & access_by(before, pattern)) != 0;
-        put_pattern(pattern, access & ~lost, rules);
+        unsigned lost = access_by(before, pattern) & ~access_by(after, pattern) & ~everything;
+        all_lost |= access & lost;
+        put_pattern(pattern, access & ~lost, &kept);
     }
-    for (struct reader r = reader_of(buf_bytes(after)); next_pattern(&r, &pattern, &access);) {
-        bool is_granted = replaces && !access_by(before, pattern);
-        put_pattern(pattern, is_granted ? access : access & access_to(own, pattern), rules);
-    }
+    if (!all_lost) return;
+    buf_printf(rules, " %s%.*s", reset, TEXT(kept));
+    for (struct reader r = reader_of(buf_bytes(after)); next_pattern(&r, &pattern, &access);)
+        if (!access_by(before, pattern)) put_pattern(pattern, access, rules);
 }
 
 /* ---- commands ---- */
@@ -144,9 +82,6 @@ static void put_command(size_t i, const struct selector *own, const struct selec
     char name[COMMAND_NAME_MAX];
     command_full_name(command_at(i), name);
     bool loses = allows(own, i) && allows(before, i) && !allows(after, i);
-    for (struct reader r = reader_of(buf_bytes(&before->first_args));
-         allows(own, i) && next_argument(&r, i, &argument);)
-        loses |= !allows_with(after, i, argument);
     for (struct reader r = reader_of(buf_bytes(&own->first_args));
          !allows(own, i) && next_argument(&r, i, &argument);)
         if (allows_with(before, i, argument) && !allows_with(after, i, argument))
@@ -182,55 +117,20 @@ static bool has_selector(const struct buf *description, struct bytes wanted)
     return false;
 }
 
-/* Returns true if `own` may allow something that `before` allows and `after` does not. */
-static bool loses_right(const struct selector *own, const struct selector *before,
-                        const struct selector *after)
-{
-    bool shares_command = own->first_args.size || before->first_args.size, loses_command = false;
-    for (size_t i = 0; i < USER_COMMANDS_MAX / 64; i++) {
-        shares_command |= (own->commands[i] & before->commands[i]) != 0;
-        loses_command |= (own->commands[i] & before->commands[i] & ~after->commands[i]) != 0;
-    }
-    const struct buf none = {};
-    bool shares_names = loses_pattern(&own->keys, &before->keys, &none) ||
-                        loses_pattern(&own->channels, &before->channels, &none) ||
-                        !own->keys.size || !before->keys.size;
-    return shares_command &&
-           (loses_pattern(&own->keys, &before->keys, &after->keys) ||
-            loses_pattern(&own->channels, &before->channels, &after->channels) ||
-            (shares_names &&
-             (loses_command || own->databases & before->databases & ~after->databases)));
-}
-
-/* Returns true if the edit has narrowed or removed a selector that overlaps with `own`. */
-static bool is_revoked(const struct selector *own, const struct user *before, const struct buf *old,
-                       const struct user *after, const struct buf *new)
-{
-    const struct selector *former = before->selector;
-    if (loses_right(own, former, after->selector)) return true;
-    for (struct bytes rest = buf_bytes(old), s;
-         next_selector(&rest, &s) && ++former < before->selector + before->selectors;)
-        if (!has_selector(new, s) && loses_right(own, former, &(struct selector){})) return true;
-    return false;
-}
-
 static void put_selectors(const struct user *u, const struct user *before, const struct user *after,
                           struct buf *rules)
 {
     SCOPED_BUF own = {}, old = {}, new = {}, kept = {};
-    bool loses = false, replaces = false;
-    uint32_t i = 0;
+    bool loses = false;
     user_describe(u, &own), user_describe(before, &old), user_describe(after, &new);
-    for (struct bytes rest = buf_bytes(&own), s; next_selector(&rest, &s) && ++i < u->selectors;)
-        if (!has_selector(&new, s) && has_selector(&old, s))
-            loses = replaces = true;
-        else if (!has_selector(&new, s) && is_revoked(&u->selector[i], before, &old, after, &new))
+    for (struct bytes rest = buf_bytes(&own), s; next_selector(&rest, &s);)
+        if (has_selector(&old, s) && !has_selector(&new, s))
             loses = true;
         else
             buf_append_bytes(&kept, s);
     if (!loses) return;
     buf_printf(rules, " clearselectors%.*s", TEXT(kept));
-    for (struct bytes rest = buf_bytes(&new), s; replaces && next_selector(&rest, &s);)
+    for (struct bytes rest = buf_bytes(&new), s; next_selector(&rest, &s);)
         if (!has_selector(&old, s) && !has_selector(&own, s)) buf_append_bytes(rules, s);
 }
 

@@ -7,9 +7,8 @@
 #include "redis/acl/user.h"
 
 /* Appends the rules that take from `u` each right that `before` has and `after` lacks, and that
- * apply the stricter limits of `after`. A pattern or selector that may include such a right is lost
- * as a whole. If `u` loses a pattern, a first argument or a selector of `before`, the new ones of
- * that kind replace it. No other right is added. */
+ * apply the stricter limits of `after`. If `u` loses a pattern, a first argument or a selector, the
+ * new ones of that kind replace it. No other right is added. */
 void revoke_put_rights(const struct user *u, const struct user *before, const struct user *after,
                        struct buf *rules);
 

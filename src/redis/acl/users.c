@@ -188,34 +188,19 @@ static bool has_hash(const struct user *u, const uint8_t *hash)
 }
 
 /* Appends the rules that take from `u` each way to log in that the edit has removed. If there is
- * one, the line's passwords replace all those of `u`. If a command has replaced the passwords
- * instead, `u` keeps none, because either side may have the retired ones. */
+ * one, the edit's new passwords replace it. */
 static void put_revocations(const struct user *u, const struct user *before,
                             const struct user *after, struct buf *rules)
 {
-    bool removes = before->nopass, has_removed = before->nopass && u->nopass, has_present = false;
-    for (size_t at = 0; at < before->hashes.size; at += USER_HASH_SIZE) {
-        if (has_hash(after, before->hashes.data + at)) continue;
-        removes = true;
-        has_removed |= has_hash(u, before->hashes.data + at);
-    }
-    for (size_t at = 0; at < after->hashes.size; at += USER_HASH_SIZE)
-        has_present |= has_hash(u, after->hashes.data + at);
+    size_t start = rules->size;
+    if (u->nopass && before->nopass && !after->nopass) buf_printf(rules, " resetpass");
+    for (size_t at = 0; at < u->hashes.size; at += USER_HASH_SIZE)
+        if (has_hash(before, u->hashes.data + at) && !has_hash(after, u->hashes.data + at))
+            buf_printf(rules, " !%.*s", USER_HASH_SIZE, u->hashes.data + at);
+    for (size_t at = 0; rules->size > start && at < after->hashes.size; at += USER_HASH_SIZE)
+        if (!has_hash(before, after->hashes.data + at))
+            buf_printf(rules, " #%.*s", USER_HASH_SIZE, after->hashes.data + at);
     if (before->on && !after->on) buf_printf(rules, " off");
-    if (after->nopass) {
-        for (size_t at = 0; at < u->hashes.size; at += USER_HASH_SIZE)
-            if (has_hash(before, u->hashes.data + at))
-                buf_printf(rules, " !%.*s", USER_HASH_SIZE, u->hashes.data + at);
-        return;
-    }
-    /* A user that already has the change may have been given further passwords since. */
-    if (!removes || (has_present && !has_removed && !before->nopass)) return;
-    buf_printf(rules, " resetpass");
-    for (size_t at = 0; at < after->hashes.size; at += USER_HASH_SIZE) {
-        const uint8_t *hash = after->hashes.data + at;
-        if (has_hash(u, hash) || (has_removed && !has_hash(before, hash)))
-            buf_printf(rules, " #%.*s", USER_HASH_SIZE, hash);
-    }
 }
 
 /* Appends the rules that restore the passwords and the state of `u`, unless the edit changes them.
@@ -243,13 +228,9 @@ static bool edit_user(struct users *all, const struct user *before, const struct
         user_describe(after, &rules);
         if (u && before) put_kept_logins(u, before, after, &rules);
         if (!set_user(all, name, BYTES("reset"), error)) return false;
-    } else if (u) {
-        /* A new line is an edit of one that allows everything. */
-        struct users *open = users_decode(BYTES(""));
-        if (!before) before = open->user[0];
+    } else if (u && before) {
         put_revocations(u, before, after, &rules);
         revoke_put_rights(u, before, after, &rules);
-        users_release(open);
     }
     return !rules.size || set_user(all, name, buf_bytes(&rules), error);
 }
