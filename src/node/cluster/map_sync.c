@@ -279,12 +279,14 @@ bool ring_peer_lacks_rules(const struct peer *p)
     return p->epoch < map->rules_epoch && p->in && p->in_since < map->rules_changed_at;
 }
 
-/* The node that confirms the change may have regarded the peer as silent a little earlier. */
+/* The node that confirms the change may have regarded the peer as silent a little earlier. A peer
+ * that has sent other frames than heartbeats meanwhile was not paused. */
 bool ring_peer_has_missed_rules(const struct peer *p)
 {
     const struct node *n = p->node;
-    return ring_peer_lacks_rules(p) && n->lifecycle.active &&
-           n->now + 2 * n->config.timing.heartbeat_ms * MS > node_silent_after(n, p->id);
+    uint64_t soon = n->now + 2 * n->config.timing.heartbeat_ms * MS;
+    return ring_peer_lacks_rules(p) && n->lifecycle.active && soon > node_silent_after(n, p->id) &&
+           soon > p->last_received_at + n->config.timing.election_ms * MS;
 }
 
 /* Stops this node if it has just started, and the cluster refuses its options. */
