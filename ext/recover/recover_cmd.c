@@ -280,9 +280,11 @@ static void print_rows_at_risk(const struct recovery_plan *plan)
                    p->slot_lo, p->slot_hi - 1u, newer->survivor->name);
     }
     if (find_gap(plan))
-        printf("Also lost: EARLIER WRITES, although later ones are kept, because %s has lost both "
-               "its records and a part of its log.\n",
-               find_gap(plan)->name);
+        printf(
+            "Also lost: EARLIER WRITES, although later ones are kept, because %s has lost both "
+            "its records and a part of its log.\nSome values may also lack later writes, even if "
+            "they are not named below.\n",
+            find_gap(plan)->name);
     if (has_empty_part)
         puts("Incomplete slots may lose idempotency tokens, so a resent write may be applied "
              "twice.");
