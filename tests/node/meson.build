@@ -95,6 +95,7 @@ unit_files = [
   'test_txn.c',
   'test_txn_interactive.c',
   'test_users.c',
+  'test_acl_files.c',
   'test_value_cache.c',
   'test_versions.c',
   'test_agreed_options.c',

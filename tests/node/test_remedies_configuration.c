@@ -27,6 +27,38 @@ REMEDY(OPTIONS_UNLOCKED, an_announced_change_is_called_off)
     remedy_run(r, "CONFIG RESET", NULL);
 }
 
+static const char *users_text;
+
+static int read_users(void *ctx, bool writes, struct buf *text)
+{
+    (void)ctx, (void)writes;
+    buf_printf(text, "%s", users_text);
+    return 0;
+}
+
+static void restart_with_users(struct remedy *r, uint32_t node, const char *text)
+{
+    users_text = text;
+    cluster_kill(r->c, node);
+    cluster_start(r->c, node);
+    cluster_settle(r->c);
+}
+
+REMEDY(ACL_FILE_OUTDATED, a_node_gets_the_current_acl_file)
+{
+    remedy_prepare(r, 3);
+    users_text = "user app on >old";
+    for (uint32_t i = 0; i < 3; i++) r->c->member[i].config.callbacks.users_file = read_users;
+    remedy_boot(r);
+    users_text = "user app on >new";
+    remedy_call(r, "ACL LOAD");
+    r->at = 2;
+    restart_with_users(r, 2, "user app on >old");
+    remedy_await(r, 30);
+    remedy_follow(r, "Give node 3 the current ACL file");
+    restart_with_users(r, 2, "user app on >new");
+}
+
 REMEDY(NO_RECONNECT, a_firewall_admits_new_connections_again, CI)
 {
     remedy_start(r, 3);

@@ -6,14 +6,12 @@
 #include "base/array.h"
 #include "base/hash.h"
 #include "base/mem.h"
-#include "redis/acl/users.h"
+#include "redis/acl/file_history.h"
 #include "ring/parameters.h"
 
 #include <stdio.h>
 
 constexpr uint64_t RETRY_NS = 1000 * MS;
-constexpr size_t NAMES_BYTES_MAX = 100; /* in a log line */
-constexpr uint8_t USERS_EDIT_CLUSTER_VERSION = 28;
 
 #define KEEP_COMMENT   "#keep"
 #define DELETE_COMMENT "#delete"
@@ -25,11 +23,14 @@ struct file_contents {
 
 struct file_edits {
     struct file_contents recorded, present;
-    uint32_t deletions;     /* for struct users_edit; a part of the record */
+    uint32_t version;       /* for struct file_edit; a part of the record */
     bool has_cluster_users; /* this process has had a row of the map, not only its own */
     struct buf file_text;   /* of the ACL file at the start */
     struct buf users_text;  /* the same after without_option */
     struct buf loaded_text; /* of file_edits_note_load */
+    struct buf start_users; /* the recorded users at the start */
+    struct buf outdated;    /* names, for file_edits_outdated_users */
+    bool has_checked_users;
     bool has_users_file, has_record, awaits_load;
     bool keeps_users; /* the text is KEEP_COMMENT, which counts as no file */
     bool users_are_pending, settings_are_pending;
@@ -215,6 +216,8 @@ bool file_edits_start(struct node *n, bool founds, char *error, size_t error_siz
                  "from the cluster, or with --acl-users '" KEEP_COMMENT "' to keep them");
         return false;
     }
+    replace(&e->start_users, buf_bytes(&e->recorded.users));
+    e->has_checked_users = !e->has_users_file && !e->users_are_pending;
     if (!e->has_record && founds) buf_clear(&e->recorded.settings);
     if (!e->has_record || e->has_cluster_users) n->cluster.map.dirty = true;
     e->has_checked_settings = !e->present.settings.size || n->config.lanes.self.index;
@@ -229,7 +232,7 @@ void file_edits_free(struct node *n)
     if (!e) return;
     struct buf *all[] = {&e->recorded.users,   &e->recorded.settings, &e->present.users,
                          &e->present.settings, &e->users_text,        &e->loaded_text,
-                         &e->file_text};
+                         &e->file_text,        &e->start_users,       &e->outdated};
     for (size_t i = 0; i < COUNT_OF(all); i++) buf_deinit(all[i]);
     mem_free(e);
     n->access.edits = nullptr;
@@ -242,7 +245,7 @@ void file_edits_put_record(const struct node *n, struct buf *out)
     SCOPED_BUF record = {0};
     buf_blob(&record, buf_bytes(&n->access.edits->recorded.users));
     buf_blob(&record, buf_bytes(&n->access.edits->recorded.settings));
-    buf_u32(&record, n->access.edits->deletions);
+    buf_u32(&record, n->access.edits->version);
     buf_u64(out, hash64(buf_bytes(&record), n->identity.cluster));
     buf_blob(out, buf_bytes(&record));
 }
@@ -254,11 +257,11 @@ void file_edits_load_record(struct node *n, struct reader *in)
     struct bytes record = reader_blob(in);
     struct reader r = reader_of(record);
     struct bytes users = reader_blob(&r), settings = reader_blob(&r);
-    uint32_t deletions = reader_u32(&r);
+    uint32_t version = reader_u32(&r);
     if (in->bad || r.bad || hash64(record, n->identity.cluster) != sum) return;
     replace(&e->recorded.users, users);
     replace(&e->recorded.settings, settings);
-    e->deletions = deletions;
+    e->version = version;
     e->has_record = true;
     if (e->has_users_file) set_present_users(n, buf_bytes(&e->file_text));
     e->users_are_pending = e->has_users_file && !bytes_equal(users, buf_bytes(&e->present.users));
@@ -266,34 +269,58 @@ void file_edits_load_record(struct node *n, struct reader *in)
 
 /* ---- users ---- */
 
-static struct users_edit pending_edit(const struct node *n)
+static bool has_history(const struct node *n)
 {
-    const struct file_edits *e = n->access.edits;
-    /* Only one lane learns of ACL LOAD or ACL SAVE, so the records of the others are outdated. */
-    bool is_only_file = hosts_is_alone(n) && n->config.lanes.count <= 1;
-    return (struct users_edit){buf_bytes(&e->recorded.users), buf_bytes(&e->users_text),
-                               e->deletions, is_only_file};
+    return n->ring.cluster_version >= FILE_HISTORY_CLUSTER_VERSION;
 }
 
-static void record_users(struct node *n, const struct users *cluster)
+static uint32_t history_version(struct bytes row)
+{
+    struct file_history *h = file_history_decode(row);
+    uint32_t version = file_history_version(h);
+    file_history_free(h);
+    return version;
+}
+
+static void record_users(struct node *n, struct bytes row)
 {
     struct file_edits *e = n->access.edits;
     replace(&e->recorded.users, buf_bytes(&e->present.users));
-    e->deletions = users_count_deletions(cluster);
+    e->version = history_version(row);
     e->users_are_pending = false;
     n->cluster.map.dirty = true;
 }
 
-static void record_load_if_done(struct node *n, struct bytes row, const struct users *cluster)
+/* Returns true if the row shows that the cluster has had ACL LOAD or ACL SAVE of this text. */
+static bool has_file(const struct node *n, struct bytes row, struct bytes text)
+{
+    SCOPED_BUF scratch = {};
+    if (!has_history(n)) {
+        load_onto(row, text, &scratch);
+        return bytes_equal(buf_bytes(&scratch), row);
+    }
+    struct file_history *h = file_history_decode(row);
+    uint32_t version = file_history_version(h);
+    bool has = file_history_note_file(h, text, &scratch) && file_history_version(h) == version;
+    file_history_free(h);
+    return has;
+}
+
+/* After ACL LOAD or ACL SAVE, the file of this node's start no longer matters. */
+static void forget_outdated_users(struct file_edits *e)
+{
+    e->has_checked_users = true;
+    buf_clear(&e->outdated);
+}
+
+static void record_load_if_done(struct node *n, struct bytes row)
 {
     struct file_edits *e = n->access.edits;
-    SCOPED_BUF loaded = {0};
-    if (!e->awaits_load || !row.size) return;
-    load_onto(row, buf_bytes(&e->loaded_text), &loaded);
-    if (!bytes_equal(buf_bytes(&loaded), row)) return;
+    if (!e->awaits_load || !row.size || !has_file(n, row, buf_bytes(&e->loaded_text))) return;
     set_present_users(n, buf_bytes(&e->loaded_text));
     e->awaits_load = false;
-    record_users(n, cluster);
+    forget_outdated_users(e);
+    record_users(n, row);
 }
 
 /* Returns true if this node's map has the pending edit. */
@@ -303,30 +330,38 @@ static bool has_arrived(const struct node *n)
     return e->users_are_pending && e->users_epoch && n->access.epoch >= e->users_epoch;
 }
 
-/* Logs whether the users of the edited lines now match these lines. */
-static void report_edit(struct node *n, const struct users *cluster)
+static void list_outdated_users(struct node *n, struct bytes row)
 {
-    struct users *before = users_decode(buf_bytes(&n->access.edits->recorded.users)),
-                 *after = users_decode(buf_bytes(&n->access.edits->present.users));
-    SCOPED_BUF names = {};
-    for (uint32_t i = 0; i < after->count && names.size < NAMES_BYTES_MAX; i++) {
-        const struct user *u = after->user[i];
-        if (!users_have_same_rules(u, users_find(before, bytes_str(u->name))) &&
-            !users_have_same_rules(u, users_find(cluster, bytes_str(u->name))))
-            buf_printf(&names, "%s%s", names.size ? ", " : "", u->name);
-    }
-    if (names.size)
-        node_log(
-            n, LOG_LEVEL_WARN,
-            "the edit of this node's ACL file applies only in part to the users %.*s, "
-            "because the cluster's users have had other "
-            "changes; ACL LOAD on this node applies the whole file and deletes all other users",
-            (int)names.size, (const char *)names.data);
-    else
+    struct file_edits *e = n->access.edits;
+    struct users *stored = users_decode(row);
+    struct file_history *h = has_history(n) ? file_history_decode(row) : file_history_begin(stored);
+    users_release(stored);
+    buf_clear(&e->outdated);
+    file_history_list_outdated(
+        h, &(struct file_edit){buf_bytes(&e->start_users), buf_bytes(&e->users_text)},
+        &e->outdated);
+    file_history_free(h);
+}
+
+static void check_users(struct node *n, struct bytes row)
+{
+    struct file_edits *e = n->access.edits;
+    e->has_checked_users = true;
+    list_outdated_users(n, row);
+    if (e->outdated.size)
+        node_log(n, LOG_LEVEL_WARN,
+                 "this node's ACL file is outdated for the users %.*s, which keep their later "
+                 "changes; update the file, or run ACL LOAD on this node, which applies the whole "
+                 "file and deletes all other users",
+                 (int)e->outdated.size, (const char *)e->outdated.data);
+    else if (e->users_are_pending)
         node_log(n, LOG_LEVEL_INFO,
                  "applied the edit of this node's ACL file to the cluster's users");
-    users_release(before);
-    users_release(after);
+}
+
+struct bytes file_edits_outdated_users(const struct node *n)
+{
+    return buf_bytes(&n->access.edits->outdated);
 }
 
 void file_edits_note_load(struct node *n, struct bytes text)
@@ -334,35 +369,47 @@ void file_edits_note_load(struct node *n, struct bytes text)
     struct file_edits *e = n->access.edits;
     replace(&e->loaded_text, text);
     e->awaits_load = true;
-    /* A pending edit ends only when a new row replaces the users that have it. */
-    if (!e->users_are_pending) record_load_if_done(n, buf_bytes(&n->access.row), n->access.users);
 }
 
-/* The text may never match the map's row, because it includes this node's requirepass. */
-void file_edits_note_save(struct node *n, struct bytes text)
+struct bytes file_edits_note_save(struct node *n, struct bytes text)
 {
     struct file_edits *e = n->access.edits;
     e->awaits_load = false;
     set_present_users(n, text);
-    if (!e->users_are_pending) record_users(n, n->access.users);
+    /* As current lines, those of a pending edit would count as applied. */
+    if (e->users_are_pending) return BYTES("");
+    forget_outdated_users(e);
+    record_users(n, buf_bytes(&n->access.row));
+    if (!has_history(n)) return BYTES("");
+    file_edits_note_load(n, buf_bytes(&e->users_text));
+    return buf_bytes(&e->loaded_text);
+}
+
+static void apply_pending_edit(const struct node *n, struct bytes row, struct users *all)
+{
+    const struct file_edits *e = n->access.edits;
+    SCOPED_BUF error = {};
+    struct file_history *h = file_history_decode(row);
+    struct file_edit edit = {buf_bytes(&e->recorded.users), buf_bytes(&e->users_text), e->version,
+                             !has_history(n)};
+    /* After a failure, group 0 reports the same error. The deletions have been applied. */
+    (void)file_history_apply_edit(h, all, &edit, &error);
+    file_history_free(h);
 }
 
 struct users *file_edits_decode_users(struct node *n, struct bytes row)
 {
     struct file_edits *e = n->access.edits;
-    SCOPED_BUF error = {0};
     struct users *all = users_decode(row);
-    if (!e->users_are_pending && !e->has_cluster_users) e->deletions = users_count_deletions(all);
+    if (!e->users_are_pending && !e->has_cluster_users) e->version = history_version(row);
     e->has_cluster_users = n->access.epoch;
-    record_load_if_done(n, row, all);
+    record_load_if_done(n, row);
+    if (e->outdated.size) list_outdated_users(n, row);
     if (has_arrived(n)) {
-        report_edit(n, all);
-        record_users(n, all);
+        check_users(n, row);
+        record_users(n, row);
     }
-    if (!e->users_are_pending) return all;
-    struct users_edit edit = pending_edit(n);
-    /* After a failure, group 0 reports the same error. The deletions have been applied. */
-    (void)users_apply_edit(all, &edit, &error);
+    if (e->users_are_pending) apply_pending_edit(n, row, all);
     return all;
 }
 
@@ -389,17 +436,50 @@ static void on_users_reply(void *ctx, struct parsed_reply result)
     node_schedule_tick(n, 0);
 }
 
+static void on_early_reply(void *ctx, struct parsed_reply result)
+{
+    (void)end_sending(ctx, result);
+    node_schedule_tick(ctx, 0);
+}
+
+/* Before the cluster keeps a history, group 0 may not know EDIT. Sends the change of one user as an
+ * ordinary command, or ends the edit if none is left. */
+static void send_early_change(struct node *n)
+{
+    SCOPED_BUF rules = buf_copy(BYTES("reset"));
+    struct bytes row = buf_bytes(&n->access.row);
+    struct users *stored = users_decode(row), *edited = users_decode(row);
+    apply_pending_edit(n, row, edited);
+    uint32_t i = 0;
+    while (i < stored->count &&
+           users_have_same_rules(stored->user[i], map_get(&edited->by_id, stored->user[i]->id)))
+        i++;
+    if (i < stored->count) {
+        const struct user *u = map_get(&edited->by_id, stored->user[i]->id);
+        if (u) user_describe(u, &rules);
+        struct bytes words[] = {BYTES("users"), BYTES(""), bytes_str(u ? "set" : "del"),
+                                bytes_str(stored->user[i]->name), buf_bytes(&rules)};
+        n->access.edits->is_sending = true;
+        router_send_args(n, 0, "synod|map", words, u ? 5 : 4, on_early_reply, n);
+    } else {
+        check_users(n, row);
+        record_users(n, row);
+    }
+    users_release(stored);
+    users_release(edited);
+}
+
 static void send_users(struct node *n)
 {
-    char deletions[REPLY_I64_MAX];
-    struct users_edit edit = pending_edit(n);
+    const struct file_edits *e = n->access.edits;
+    char version[REPLY_I64_MAX];
+    if (!has_history(n)) return send_early_change(n);
     struct bytes words[] = {BYTES("users"),
                             n->access.epoch ? BYTES("") : buf_bytes(&n->access.row),
                             BYTES("edit"),
-                            edit.before,
-                            edit.after,
-                            bytes_of(deletions, reply_format_i64(deletions, edit.deletions)),
-                            bytes_str(edit.is_only_file ? "only" : "shared")};
+                            buf_bytes(&e->recorded.users),
+                            buf_bytes(&e->users_text),
+                            bytes_of(version, reply_format_i64(version, e->version))};
     n->access.edits->is_sending = true;
     router_send_args(n, 0, "synod|map", words, COUNT_OF(words), on_users_reply, n);
 }
@@ -532,22 +612,28 @@ static void warn_of_other_settings(struct node *n)
 static bool must_send_users(const struct node *n)
 {
     const struct file_edits *e = n->access.edits;
-    return e->users_are_pending && !e->users_epoch &&
-           n->ring.cluster_version >= USERS_EDIT_CLUSTER_VERSION;
+    return e->users_are_pending && !e->users_epoch && (has_history(n) || n->access.epoch);
+}
+
+static bool must_check_users(const struct node *n)
+{
+    const struct file_edits *e = n->access.edits;
+    return !e->has_checked_users && !e->users_are_pending && n->access.epoch;
 }
 
 bool file_edits_have_work(const struct node *n)
 {
     const struct file_edits *e = n->access.edits;
     return n->lifecycle.active && !e->is_sending &&
-           (has_arrived(n) || must_send_users(n) || e->settings_are_pending ||
-            !e->has_checked_settings);
+           (has_arrived(n) || must_check_users(n) || must_send_users(n) ||
+            e->settings_are_pending || !e->has_checked_settings);
 }
 
 void file_edits_tick(struct node *n)
 {
     struct file_edits *e = n->access.edits;
     if (has_arrived(n)) refresh_users(n);
+    if (must_check_users(n)) check_users(n, buf_bytes(&n->access.row));
     if (must_send_users(n) || e->settings_are_pending) {
         if (n->ring.epoch < e->start_epoch || !node_due(n, e->retry_at)) return;
         e->retry_at = n->now + RETRY_NS;

@@ -6,8 +6,8 @@
  * difference. A node without a record takes its files as unchanged, unless it founds the cluster.
  *
  * The record is saved in the same file as the map (map_sync.c), and advances only after group 0 has
- * accepted the edit. Until then the node applies an edit of the users to its own copy, so a removed
- * user can never log in on it.
+ * decided on the edit (redis/acl/file_history.h). Until then the node applies an edit of the users
+ * to its own copy, so a removed user cannot log in on it.
  *
  * Threading: event loop only. */
 #ifndef SYNOD_NODE_CLUSTER_FILE_EDITS_H
@@ -43,8 +43,11 @@ void file_edits_put_origin(struct buf *list, struct parameter p);
 
 /* Notes that ACL LOAD has read this text. It enters the record once the cluster's users match. */
 void file_edits_note_load(struct node *n, struct bytes text);
-/* Notes that ACL SAVE has written this text, which is therefore no edit. */
-void file_edits_note_save(struct node *n, struct bytes text);
+/* Notes that ACL SAVE has written this text, which is therefore no edit. Returns the text that the
+ * caller must send to group 0 as SAVED, or empty bytes. */
+[[nodiscard]] struct bytes file_edits_note_save(struct node *n, struct bytes text);
+/* Returns the names of the users whose lines were outdated at this node's start, and still are. */
+[[nodiscard]] struct bytes file_edits_outdated_users(const struct node *n);
 /* Returns the users of a new row of the map as users_decode does, with any pending edit. */
 [[nodiscard]] struct users *file_edits_decode_users(struct node *n, struct bytes row);
 

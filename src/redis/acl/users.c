@@ -1,6 +1,6 @@
 #include "redis/acl/users.h"
 #include "base/mem.h"
-#include "redis/acl/revoke.h"
+#include "redis/acl/file_history.h"
 #include "redis/internal/cluster_map_rows.h"
 #include "redis/command/follow.h"
 
@@ -33,7 +33,7 @@ static struct user *add_user(struct users *all, uint32_t id, struct bytes name)
     return all->user[all->count++] = u;
 }
 
-static void remove_user(struct users *all, struct user *u)
+void users_remove(struct users *all, struct user *u)
 {
     uint32_t at = --all->count;
     while (all->user[at] != u) at--;
@@ -82,7 +82,7 @@ void users_encode(const struct users *all, struct buf *out)
 void users_release(struct users *all)
 {
     if (!all || --all->refcount) return;
-    while (all->count) remove_user(all, all->user[all->count - 1]);
+    while (all->count) users_remove(all, all->user[all->count - 1]);
     user_deinit(&all->unknown_user);
     map_deinit(&all->by_id);
     mem_free(all->user);
@@ -92,7 +92,7 @@ void users_release(struct users *all)
 
 /* ---- modifying the table ---- */
 
-static bool set_user(struct users *all, struct bytes name, struct bytes rules, struct buf *error)
+bool users_set(struct users *all, struct bytes name, struct bytes rules, struct buf *error)
 {
     struct user *u = users_find(all, name);
     struct bytes rest = name, word;
@@ -134,7 +134,7 @@ static bool load_line(struct users *all, struct bytes line, struct map *named, s
     if (!user_next_word(&line, &word) || word.data[0] == '#') return true;
     if (!bytes_equal(word, BYTES("user")) || !user_next_word(&line, &name))
         return FAIL("Invalid line in the ACL file; expected: user NAME RULE ...");
-    if (!set_user(all, name, BYTES("reset"), error) || !set_user(all, name, line, error) ||
+    if (!users_set(all, name, BYTES("reset"), error) || !users_set(all, name, line, error) ||
         !check_denials(line, error))
         return false;
     struct user *u = users_find(all, name);
@@ -143,8 +143,7 @@ static bool load_line(struct users *all, struct bytes line, struct map *named, s
     return true;
 }
 
-/* Adds the user of each line to `named`, by its id. */
-static bool load_lines(struct users *all, struct bytes text, struct map *named, struct buf *error)
+bool users_load_lines(struct users *all, struct bytes text, struct map *named, struct buf *error)
 {
     for (size_t number = 1; text.size; number++) {
         struct bytes line = bytes_cut(&text, "\n");
@@ -161,14 +160,12 @@ static bool load_lines(struct users *all, struct bytes text, struct map *named, 
 bool users_load(struct users *all, struct bytes text, struct buf *error)
 {
     struct map named = {0};
-    bool good = load_lines(all, text, &named, error);
+    bool good = users_load_lines(all, text, &named, error);
     for (uint32_t i = all->count; i-- > 1;)
-        if (!map_get(&named, all->user[i]->id)) remove_user(all, all->user[i]);
+        if (!map_get(&named, all->user[i]->id)) users_remove(all, all->user[i]);
     map_deinit(&named);
     return good;
 }
-
-/* ---- repeating the edit of a file ---- */
 
 bool users_have_same_rules(const struct user *a, const struct user *b)
 {
@@ -180,105 +177,25 @@ bool users_have_same_rules(const struct user *a, const struct user *b)
     return bytes_equal(buf_bytes(&first), buf_bytes(&second));
 }
 
-static bool has_hash(const struct user *u, const uint8_t *hash)
-{
-    for (size_t at = 0; at < u->hashes.size; at += USER_HASH_SIZE)
-        if (memcmp(u->hashes.data + at, hash, USER_HASH_SIZE) == 0) return true;
-    return false;
-}
-
-/* Appends the rules that take from `u` each way to log in that the edit has removed. If there is
- * one, the edit's new passwords replace it. */
-static void put_revocations(const struct user *u, const struct user *before,
-                            const struct user *after, struct buf *rules)
-{
-    size_t start = rules->size;
-    if (u->nopass && before->nopass && !after->nopass) buf_printf(rules, " resetpass");
-    for (size_t at = 0; at < u->hashes.size; at += USER_HASH_SIZE)
-        if (has_hash(before, u->hashes.data + at) && !has_hash(after, u->hashes.data + at))
-            buf_printf(rules, " !%.*s", USER_HASH_SIZE, u->hashes.data + at);
-    for (size_t at = 0; rules->size > start && at < after->hashes.size; at += USER_HASH_SIZE)
-        if (!has_hash(before, after->hashes.data + at))
-            buf_printf(rules, " #%.*s", USER_HASH_SIZE, after->hashes.data + at);
-    if (before->on && !after->on) buf_printf(rules, " off");
-}
-
-/* Appends the rules that restore the passwords and the state of `u`, unless the edit changes them.
- * An edit of rights alone must not remove a password that a command has set. */
-static void put_kept_logins(const struct user *u, const struct user *before,
-                            const struct user *after, struct buf *rules)
-{
-    if (before->on == after->on) buf_printf(rules, " %s", u->on ? "on" : "off");
-    if (before->nopass != after->nopass ||
-        !bytes_equal(buf_bytes(&before->hashes), buf_bytes(&after->hashes)))
-        return;
-    buf_printf(rules, " %s", u->nopass ? "nopass" : "resetpass");
-    for (size_t at = 0; at < u->hashes.size; at += USER_HASH_SIZE)
-        buf_printf(rules, " #%.*s", USER_HASH_SIZE, u->hashes.data + at);
-}
-
-static bool edit_user(struct users *all, const struct user *before, const struct user *after,
-                      bool overrides, struct buf *error)
-{
-    SCOPED_BUF rules = {0};
-    struct bytes name = bytes_str(after->name);
-    const struct user *u = users_find(all, name);
-    if (users_have_same_rules(before, after)) return true;
-    if (overrides || users_have_same_rules(u, before)) {
-        user_describe(after, &rules);
-        if (u && before) put_kept_logins(u, before, after, &rules);
-        if (!set_user(all, name, BYTES("reset"), error)) return false;
-    } else if (u && before) {
-        put_revocations(u, before, after, &rules);
-        revoke_put_rights(u, before, after, &rules);
-    }
-    return !rules.size || set_user(all, name, buf_bytes(&rules), error);
-}
-
-/* Ids are consecutive from 1, and never reused. */
-uint32_t users_count_deletions(const struct users *all)
-{
-    return all->last_id - all->count;
-}
-
-bool users_apply_edit(struct users *all, const struct users_edit *edit, struct buf *error)
-{
-    struct users *old = users_decode(edit->before), *new = users_decode(BYTES(""));
-    struct map named = {0};
-    bool may_create = users_count_deletions(all) == edit->deletions;
-    bool good = load_lines(new, edit->after, &named, error);
-    for (uint32_t i = all->count; good && i-- > 1;) {
-        struct bytes name = bytes_str(all->user[i]->name);
-        if (users_find(old, name) && !users_find(new, name)) remove_user(all, all->user[i]);
-    }
-    for (uint32_t i = 0; good && i < new->count; i++) {
-        const struct user *after = new->user[i], *before = users_find(old, bytes_str(after->name));
-        bool creates = may_create && !before && !users_find(all, bytes_str(after->name));
-        if (map_get(&named, after->id))
-            good = edit_user(all, before, after, edit->is_only_file || creates, error);
-    }
-    map_deinit(&named);
-    users_release(old);
-    users_release(new);
-    return good;
-}
-
 /* ---- SYNOD MAP USERS ---- */
 
-static bool apply_change(struct users *all, const struct cmd_args *a, struct buf *error)
+static bool apply_change(struct users *all, struct file_history *history, const struct cmd_args *a,
+                         struct buf *error)
 {
     if (arg_is(a, 4, "set") && a->count == 7)
-        return set_user(all, a->v[5], a->v[6], error) && user_check_names(a->v[6], error);
-    if (arg_is(a, 4, "load") && a->count == 6) return users_load(all, a->v[5], error);
-    int64_t deletions;
-    if (arg_is(a, 4, "edit") && a->count == 9 && bytes_to_i64(a->v[7], &deletions))
-        return users_apply_edit(
-            all, &(struct users_edit){a->v[5], a->v[6], (uint32_t)deletions, arg_is(a, 8, "only")},
-            error);
+        return users_set(all, a->v[5], a->v[6], error) && user_check_names(a->v[6], error);
+    if (arg_is(a, 4, "load") && a->count == 6)
+        return users_load(all, a->v[5], error) && file_history_note_file(history, a->v[5], error);
+    if (arg_is(a, 4, "saved") && a->count == 6)
+        return file_history_note_file(history, a->v[5], error);
+    int64_t version;
+    if (arg_is(a, 4, "edit") && a->count == 8 && bytes_to_i64(a->v[7], &version))
+        return file_history_apply_edit(
+            history, all, &(struct file_edit){a->v[5], a->v[6], (uint32_t)version}, error);
     for (uint32_t i = 5; i < a->count && arg_is(a, 4, "del"); i++) {
         struct user *u = users_find(all, a->v[i]);
         if (u == all->user[0]) return FAIL("The 'default' user cannot be removed");
-        if (u) remove_user(all, u);
+        if (u) users_remove(all, u);
     }
     return true;
 }
@@ -301,9 +218,11 @@ bool map_change_users(struct map_change *c, const struct cmd_args *a, uint32_t *
     struct buf error = {0}, list = {0};
     enum row_found found = map_get_row(c->v, RING_ROW_USERS, 0, &row);
     if (found == ROW_MISS) return false;
-    struct users *all = users_decode(found == ROW_FOUND ? row.users.list : a->v[3]);
-    uint32_t before = all->count;
-    if (apply_change(all, a, &error)) users_encode(all, &list);
+    struct bytes stored = found == ROW_FOUND ? row.users.list : a->v[3];
+    struct users *before = users_decode(stored), *all = users_decode(stored);
+    struct file_history *history =
+        found == ROW_FOUND ? file_history_decode(stored) : file_history_begin(before);
+    if (apply_change(all, history, a, &error)) users_encode(all, &list);
     if (!error.size && required_cluster_version(all) > c->settings.cluster_version)
         buf_printf(&error,
                    "a rule names a command that needs cluster version %u; retry after "
@@ -313,11 +232,17 @@ bool map_change_users(struct map_change *c, const struct cmd_args *a, uint32_t *
         buf_printf(&error, "The ACL rules of all users together exceed the limit of 256 KiB; "
                            "remove users or rules");
     bool good = !error.size;
+    if (good && c->settings.cluster_version >= FILE_HISTORY_CLUSTER_VERSION) {
+        file_history_note_change(history, before, all, arg_is(a, 4, "set") || arg_is(a, 4, "del"));
+        file_history_encode(history, &list);
+    }
     if (good)
         map_put_row(c, &(struct ring_row){RING_ROW_USERS, .users.list = buf_bytes(&list)});
     else
         reply_failf(c->out, FAILURE_UNAVAILABLE, "%.*s", (int)error.size, error.data);
-    *removed = before - all->count;
+    *removed = before->count - all->count;
+    file_history_free(history);
+    users_release(before);
     users_release(all);
     buf_deinit(&error);
     buf_deinit(&list);
@@ -330,7 +255,8 @@ void map_users(struct view *v, const struct cmd_args *a, struct reply *out)
     uint32_t removed;
     if (!map_change_begin(&c, v, out)) return;
     if (a->count < 5) return reply_error(out, ERR_SYNTAX);
-    if (!arg_is(a, 4, "keep") && !follow_admits_map_change(v, out)) return;
+    if (!arg_is(a, 4, "keep") && !arg_is(a, 4, "saved") && !follow_admits_map_change(v, out))
+        return;
     if (!map_change_users(&c, a, &removed)) return;
     map_change_end_with_epoch(&c);
     arg_is(a, 4, "del") ? reply_i64(out, removed) : reply_ok(out);

@@ -3,6 +3,7 @@
  *
  *   last id:4, then for each user: id:4, name as a blob, rules as a blob
  *
+ * The history of the ACL files may follow (file_history.h).
  * An empty row means that only the user `default` exists, with all permissions and no password. */
 #ifndef SYNOD_REDIS_ACL_USERS_H
 #define SYNOD_REDIS_ACL_USERS_H
@@ -51,24 +52,14 @@ const uint32_t *users_categories(struct users *all);
  * Existing users keep their ids. On failure, returns false and appends a message with the line
  * number to `error`. The table is then partly modified and must be discarded. */
 bool users_load(struct users *all, struct bytes text, struct buf *error);
-
-/* Returns the number of users that have ever been deleted from the table. */
-[[nodiscard]] uint32_t users_count_deletions(const struct users *all);
-
-struct users_edit {
-    struct bytes before; /* the row of the former file */
-    struct bytes after;  /* the text of the present one */
-    uint32_t deletions;  /* of the cluster's table at a time when the former file was current */
-    bool is_only_file;   /* no other node or lane has a file */
-};
-/* Repeats the edit of an ACL file on `all`. A user whose line is unchanged stays as it is. So
- * do the passwords, and `on` or `off`, of a user whose line changes in other ways.
- *
- * Unless is_only_file is set, the edit may be older than other changes. From a user that no longer
- * matches its former line, it then only takes away the logins and rights that it removes. It
- * creates no user if one has been deleted since, because that may be the same. Fails like
- * users_load. */
-bool users_apply_edit(struct users *all, const struct users_edit *edit, struct buf *error);
+/* Like users_load, but deletes no user. Adds the user of each line to `named`, by its id. */
+[[nodiscard]] bool users_load_lines(struct users *all, struct bytes text, struct map *named,
+                                    struct buf *error);
+/* Applies rules to a user, which it creates if necessary. Fails like users_load. */
+[[nodiscard]] bool users_set(struct users *all, struct bytes name, struct bytes rules,
+                             struct buf *error);
+/* Deletes and frees a user other than `default`. */
+void users_remove(struct users *all, struct user *u);
 /* Returns true if both users exist and have the same rules. */
 bool users_have_same_rules(const struct user *a, const struct user *b);
 
@@ -91,9 +82,9 @@ static inline const struct user *users_by_request_id(const struct users *all, ui
 /* Implements the internal command that changes the user table:
  *
  *   SYNOD MAP USERS first <KEEP | SET name rules | DEL name ... | LOAD text |
- *                          EDIT before after last-id <ONLY | SHARED>>
+ *                          SAVED text | EDIT before after version>
  *
- * EDIT is users_apply_edit, and needs cluster version 28.
+ * SAVED and EDIT need cluster version 28 (file_history.h).
  * `first` is the initial row, used only if the cluster map has no user row yet. The change is
  * recorded as a change of cluster settings (map_change_end_with_epoch). */
 void map_users(struct view *v, const struct cmd_args *a, struct reply *out);

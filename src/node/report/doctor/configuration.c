@@ -3,6 +3,7 @@
 #include "node/report/doctor/doctor.h"
 #include "node/cluster/access_control.h"
 #include "node/cluster/agreed_options.h"
+#include "node/cluster/file_edits.h"
 #include "node/cluster/reconnect_check.h"
 #include "node/cluster/zones.h"
 #include "node/core/settings.h"
@@ -42,6 +43,15 @@ static void check_access_options(struct diagnosis *d)
                        "other rejects",
                        d->self, other, access_option_name(i));
     }
+}
+
+static void check_acl_file(struct diagnosis *d)
+{
+    struct bytes names = file_edits_outdated_users(d->node);
+    if (!names.size) return;
+    doctor_add(d, FINDING_ACL_FILE_OUTDATED, SEVERITY_WARNING, d->self,
+               "the node's ACL file has outdated lines, which are not in force");
+    add_private_detail(d, names);
 }
 
 /* Only the operator knows which key is the new one, so the node with the rarer one is named. */
@@ -91,6 +101,7 @@ void doctor_check_configuration(struct diagnosis *d)
     struct bytes changing = setting_text(n, SETTING_AGREED_CHANGE);
     check_restart(d);
     check_access_options(d);
+    check_acl_file(d);
     check_master_keys(d);
     check_zones(d);
     if (agreed_options_differ(n, &why)) {

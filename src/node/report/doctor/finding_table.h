@@ -135,6 +135,9 @@
     X(ACCESS_DIFFERS, CONFIGURATION, VIEW, \
       "Give all nodes the same value in their files. Send SIGHUP after a change of the CA file, " \
       "and otherwise restart the nodes one at a time.") \
+    X(ACL_FILE_OUTDATED, CONFIGURATION, OWN, \
+      "Give node {node} the current ACL file, and restart it. If its file is the right one, run " \
+      "`ACL LOAD` there, which also deletes all other users.") \
     X(KEYS_DIFFER, CONFIGURATION, VIEW, \
       "Give all nodes the same key file, with the new key first, and send SIGHUP to each " \
       "(docs/how-to/encryption.md).") \

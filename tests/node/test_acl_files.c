@@ -1,0 +1,426 @@
+/* Edits of the ACL files of several hosts, and of one host's lanes (redis/acl/file_history.h). */
+#include "cluster.h"
+#include "base/prng.h"
+#include "node/core/core.h"
+#include "node/frontend/users_file.h"
+#include "redis/acl/users.h"
+
+#include <stdio.h>
+
+constexpr uint32_t NODES = 3;
+
+static struct cluster c;
+static struct client *admin[NODES];
+static bool has_lanes, has_warned;
+static char file[NODES][2048];
+
+/* The lanes of a host share their file. */
+static int on_file(void *ctx, bool writes, struct buf *text)
+{
+    char *at = file[has_lanes ? 0 : ((struct member *)ctx)->host];
+    if (writes)
+        snprintf(at, sizeof *file, "%.*s", (int)text->size, (const char *)text->data);
+    else
+        buf_printf(text, "# users\n%s", at);
+    return 0;
+}
+
+static void on_log(void *ctx, enum log_level level, const char *message)
+{
+    (void)ctx;
+    has_warned |= level == LOG_LEVEL_WARN && strstr(message, "ACL file is outdated");
+}
+
+static void write_file(uint32_t node, const char *text)
+{
+    snprintf(file[has_lanes ? 0 : node], sizeof *file, "user other on >x\n%s", text);
+}
+
+static void write_files(const char *text)
+{
+    for (uint32_t i = 0; i < NODES; i++) write_file(i, text);
+}
+
+static void start_held(bool lanes, const char *text, bool is_held)
+{
+    has_lanes = lanes, has_warned = false;
+    memset(admin, 0, sizeof admin);
+    write_files(text);
+    cluster_prepare(&c, lanes ? 1 : NODES, 1, 0);
+    for (uint8_t i = 0; i < NODES; i++) {
+        if (lanes && i) cluster_prepare_join(&c, i, 0, false);
+        struct node_config *config = &c.member[i].config;
+        config->callbacks.users_file = on_file;
+        config->callbacks.log_line = on_log;
+        config->hold_cluster_version = is_held;
+        if (lanes) config->lanes = (struct node_lanes){{.host = 'a', .index = i}, .count = NODES};
+        cluster_start(&c, i);
+        if (lanes) cluster_run(&c, 2000);
+    }
+    cluster_settle(&c);
+    cluster_run(&c, 3000);
+}
+
+static void start(bool lanes, const char *text)
+{
+    start_held(lanes, text, false);
+}
+
+static void restart(uint32_t node)
+{
+    cluster_kill(&c, node);
+    admin[node] = nullptr;
+    cluster_start(&c, node);
+    cluster_settle(&c);
+    cluster_run(&c, 3000);
+}
+
+static void restart_all(uint32_t first)
+{
+    for (uint32_t i = 0; i < NODES; i++) restart((first + i) % NODES);
+}
+
+static void edit_all(const char *text, uint32_t first)
+{
+    write_files(text);
+    restart_all(first);
+}
+
+static void call(uint32_t node, const char *line)
+{
+    SCOPED_BUF storage = {};
+    if (!admin[node]) admin[node] = client_open(&c, node);
+    client_sendf(admin[node], "%s", line);
+    struct bytes reply = client_reply(admin[node], &storage);
+    if (reply.data[0] == '-') fail_msg("%s: %.*s", line, (int)reply.size, reply.data);
+    cluster_run(&c, 100);
+}
+
+static void load(uint32_t node, const char *text)
+{
+    write_files(text);
+    call(node, "ACL LOAD");
+}
+
+static void save_to_all(uint32_t node)
+{
+    call(node, "ACL SAVE");
+    for (uint32_t i = 0; i < NODES && !has_lanes; i++) memmove(file[i], file[node], sizeof *file);
+}
+
+/* Expects that on all nodes the user is as in the line "user NAME RULES", or absent for nullptr. */
+static void expect_user(const char *name, const char *rules)
+{
+    SCOPED_BUF line = {}, hashed = {}, wanted = {};
+    struct users *model = users_decode(BYTES(""));
+    if (rules) buf_printf(&line, "user %s %s", name, rules);
+    users_file_hash_passwords(buf_bytes(&line), &hashed);
+    assert_true(users_load(model, buf_bytes(&hashed), &wanted));
+    if (rules) user_describe(users_find(model, bytes_str(name)), &wanted);
+    users_release(model);
+    for (uint32_t i = 0; i < NODES; i++) {
+        SCOPED_BUF got = {};
+        const struct user *u = users_find(c.member[i].node->access.users, bytes_str(name));
+        if (u) user_describe(u, &got);
+        if (!bytes_equal(buf_bytes(&got), buf_bytes(&wanted)))
+            fail_msg("%s %u has %s as '%.*s', not as '%s'", has_lanes ? "lane" : "host", i, name,
+                     (int)got.size, got.data, rules ? rules : "");
+    }
+}
+
+#define FOR_HOSTS_AND_LANES(text)                                                                  \
+    for (int lanes = 0; lanes < 2 && (start(lanes, text), true); cluster_deinit(&c), lanes++)
+
+TEST(an_edit_revokes_the_patterns_and_passwords_that_commands_have_given, CI)
+{
+    FOR_HOSTS_AND_LANES("user bob on >p1 ~* +get")
+    {
+        call(1, "ACL SETUSER bob resetpass >p2 resetkeys ~a:* ~b:*");
+        edit_all("user bob on >p1 ~a:* +get", 0);
+        expect_user("bob", "on >p2 ~a:* +get");
+        edit_all("user bob on >p3 ~a:* +get", 2);
+        expect_user("bob", "on >p3 ~a:* +get");
+        assert_false(has_warned);
+    }
+}
+
+TEST(a_saved_line_can_be_widened_and_restricted_again, CI)
+{
+    FOR_HOSTS_AND_LANES("")
+    {
+        call(0, "ACL SETUSER bob on >p1 ~a:*");
+        save_to_all(1);
+        edit_all("user bob on >p1 ~*", 0);
+        expect_user("bob", "on >p1 ~*");
+        edit_all("user bob on >p1 ~a:*", 2);
+        expect_user("bob", "on >p1 ~a:*");
+    }
+}
+
+TEST(a_saved_file_undoes_no_later_command)
+{
+    FOR_HOSTS_AND_LANES("user bob on >p1 ~a")
+    {
+        call(0, "ACL SETUSER bob >p2 ~b"), call(0, "ACL SETUSER gone on >p1");
+        save_to_all(1);
+        call(0, "ACL SETUSER bob >p3 resetkeys"), call(0, "ACL DELUSER gone");
+        restart_all(2);
+        expect_user("bob", "on >p1 >p2 >p3");
+        expect_user("gone", nullptr);
+    }
+}
+
+TEST(an_edit_applies_through_a_node_that_has_missed_acl_load, CI)
+{
+    FOR_HOSTS_AND_LANES("user bob on >p1")
+    {
+        load(0, "user bob on >p2");
+        write_files("user bob on >p3");
+        for (uint32_t i = 1; i <= NODES; i++) restart(i % NODES), expect_user("bob", "on >p3");
+        edit_all("user bob on >p4", 2);
+        expect_user("bob", "on >p4");
+        load(0, "user bob on >p5");
+        edit_all("user bob on >p4 ~a", 1);
+        expect_user("bob", "on >p4 ~a");
+    }
+}
+
+TEST(a_loaded_file_undoes_no_later_command)
+{
+    FOR_HOSTS_AND_LANES("")
+    {
+        load(0, "user bob on >p1 ~a");
+        call(0, "ACL SETUSER bob >p2"), call(0, "ACL SETUSER bob <p1 ~b");
+        restart_all(1);
+        expect_user("bob", "on >p2 ~a ~b");
+    }
+}
+
+TEST(a_restart_never_disturbs_rotations_by_commands, CI)
+{
+    FOR_HOSTS_AND_LANES("user bob on >p1")
+    {
+        call(0, "ACL SETUSER bob >p2 <p1 ~a");
+        write_files("user bob on >p2");
+        call(0, "ACL SETUSER bob >p3");
+        restart(1);
+        expect_user("bob", "on >p2 >p3 ~a");
+        call(0, "ACL SETUSER bob <p2");
+        write_files("user bob on >p3");
+        call(0, "ACL SETUSER bob >p4 <p3");
+        restart_all(0);
+        expect_user("bob", "on >p4 ~a");
+        assert_true(has_warned);
+        edit_all("user bob on >p1 >p5", 0);
+        expect_user("bob", "on >p5 ~a");
+        load(0, "user bob on >p1");
+        expect_user("bob", "on >p1");
+    }
+}
+
+TEST(a_deleted_user_does_not_come_back_through_an_older_file, CI)
+{
+    FOR_HOSTS_AND_LANES("user ann on >p1")
+    {
+        load(0, "user ann on >p1 ~a\nuser bob on >p1\nuser cid on >p1");
+        call(0, "ACL DELUSER ann cid");
+        write_file(0, "user ann on >p2 ~a\nuser cid on >p1");
+        restart(0);
+        write_file(1, "user ann on >p1 ~a\nuser bob on >p1\nuser cid on >p1");
+        restart(1);
+        expect_user("ann", nullptr), expect_user("bob", nullptr), expect_user("cid", nullptr);
+        assert_true(has_warned);
+        edit_all("", 2);
+        edit_all("user ann on >p1\nuser bob on >p1 ~b", 1);
+        expect_user("ann", "on >p1"), expect_user("bob", "on >p1 ~b");
+    }
+}
+
+TEST(a_new_line_replaces_a_user_of_a_command_but_does_not_revive_it, CI)
+{
+    FOR_HOSTS_AND_LANES("")
+    {
+        call(0, "ACL SETUSER ann on >p1 ~*"), call(0, "ACL SETUSER bob on >p1 ~*");
+        call(0, "ACL SETUSER cid on >p1"), call(0, "ACL SETUSER bob resetpass >p2");
+        write_files("user ann on >p2 ~a\nuser bob on >p1 ~a\nuser cid on >p1");
+        call(0, "ACL DELUSER cid");
+        restart_all(1);
+        expect_user("ann", "on >p2 ~a"), expect_user("bob", "on >p2 ~a");
+        expect_user("cid", nullptr);
+        edit_all("user cid on >p2", 0);
+        expect_user("cid", "on >p2");
+        edit_all("", 0), edit_all("user cid on >p1", 1);
+        expect_user("cid", nullptr);
+        edit_all("user cid on >p3", 2);
+        expect_user("cid", "on >p3");
+    }
+}
+
+TEST(during_an_upgrade_an_edit_overrides_no_command_and_creates_no_user)
+{
+    start_held(false, "user ann on >p1\nuser bob on >p1 ~*\nuser cid on >p1", true);
+    load(0, "user ann on >p2\nuser bob on >p1 ~*\nuser cid on >p1\nuser dan on >p1");
+    call(0, "ACL SETUSER ann >p3 <p2"), call(0, "ACL DELUSER dan");
+    for (uint32_t i = 0; i < NODES; i++) c.member[i].config.hold_cluster_version = false;
+    edit_all("user ann on >p2\nuser bob on >p2 ~a:*\nuser dan on >p1", 1);
+    assert_true(has_warned);
+    call(0, "ACL SETUSER bob >p3 ~b:*");
+    expect_user("ann", "on >p3"), expect_user("bob", "on >p2 >p3 ~a:* ~b:*");
+    expect_user("cid", nullptr), expect_user("dan", nullptr);
+    SCOPED_BUF row = {};
+    users_encode(c.member[0].node->access.users, &row);
+    assert_int_equal(row.size, c.member[0].node->access.row.size);
+
+    call(0, "CONFIG SET cluster-version 28");
+    edit_all("user ann on >p2 >p4\nuser bob on >p4 ~c:*\nuser dan on >p1", 2);
+    expect_user("ann", "on >p4"), expect_user("bob", "on >p4 ~c:*"), expect_user("dan", nullptr);
+    cluster_deinit(&c);
+}
+
+TEST(the_history_is_bounded_and_keeps_the_users_that_have_a_line, CI)
+{
+    SCOPED_BUF line = {};
+    start(false, "user bob on >p1");
+    call(0, "ACL SETUSER bob resetpass >p2");
+    write_files("user bob on >p2");
+    call(0, "ACL SETUSER bob resetpass >p3");
+    for (int i = 0; i < 450; i++) {
+        buf_clear(&line);
+        buf_printf(&line, "ACL SETUSER u%d", i);
+        for (int k = 0; k < 40; k++) buf_printf(&line, " >%d", k);
+        client_sendf(admin[0], "%.*s\r\nACL DELUSER u%d", (int)line.size, line.data, i);
+        client_expect(admin[0], "+OK\r\n:1\r\n");
+    }
+    assert_in_range(c.member[0].node->access.row.size, 127 << 10, 129 << 10);
+    restart(1);
+    expect_user("bob", "on >p3");
+    cluster_deinit(&c);
+}
+
+/* ---- a model of what the operator means ---- */
+
+constexpr uint32_t USERS = 2;
+constexpr uint32_t FILE_PASSWORDS = 4; /* commands use each of the higher numbers once */
+
+struct model_user {
+    bool exists, on;
+    uint64_t passwords; /* bit i stands for the password "pI" */
+    uint32_t pattern;
+};
+
+struct model {
+    struct prng random;
+    struct model_user line[USERS], user[USERS];
+    uint64_t retired[USERS];
+    uint32_t next_password;
+};
+
+static uint32_t pick(struct model *m, uint32_t count)
+{
+    return (uint32_t)prng_below(&m->random, count);
+}
+
+static void put_rules(const struct model_user *u, struct buf *out)
+{
+    buf_printf(out, "%s ~k%u", u->on ? "on" : "off", u->pattern);
+    for (uint32_t i = 0; i < 64; i++)
+        if (u->passwords >> i & 1) buf_printf(out, " >p%u", i);
+}
+
+static const char *string_of(struct buf *b)
+{
+    buf_u8(b, 0);
+    return (const char *)b->data;
+}
+
+/* Changes a part of a line, and the same part of its user. Small ranges make values return. */
+static void edit_model(struct model *m, uint32_t i)
+{
+    struct model_user *line = &m->line[i], *u = &m->user[i];
+    uint64_t password = 1ull << pick(m, FILE_PASSWORDS);
+    if (m->retired[i] & password) password = 1ull << m->next_password++;
+    uint32_t kind = pick(m, 6);
+    if (!line->exists)
+        *u = *line = (struct model_user){true, true, password, pick(m, 3)};
+    else if (kind == 0)
+        u->exists = line->exists = false;
+    else if (kind == 1)
+        u->on = line->on = !line->on;
+    else if (kind < 4)
+        u->pattern = line->pattern = (line->pattern + 1 + pick(m, 2)) % 3;
+    else if (line->passwords != password)
+        u->passwords = line->passwords = password;
+}
+
+static void edit_files(struct model *m)
+{
+    SCOPED_BUF text = {};
+    for (uint32_t i = 0; i < USERS; i++) {
+        if (pick(m, 4)) edit_model(m, i);
+        if (!m->line[i].exists) continue;
+        buf_printf(&text, "user u%u ", i), put_rules(&m->line[i], &text), buf_u8(&text, '\n');
+    }
+    write_files(string_of(&text));
+}
+
+static void run_command(struct model *m)
+{
+    SCOPED_BUF line = {};
+    uint32_t i = pick(m, USERS);
+    struct model_user *u = &m->user[i];
+    uint64_t before = u->exists ? u->passwords : 0, kept = pick(m, 2) ? before : 0;
+    *u = (struct model_user){pick(m, 5), pick(m, 4), kept | 1ull << m->next_password++, pick(m, 3)};
+    m->retired[i] |= u->exists ? before & ~kept : before;
+    buf_printf(&line, "ACL %s u%u ", u->exists ? "SETUSER" : "DELUSER", i);
+    if (u->exists) buf_printf(&line, "reset "), put_rules(u, &line);
+    call(pick(m, NODES), string_of(&line));
+}
+
+/* Some nodes crash once more, before or after they have sent their edit. */
+static void restart_in_any_order(struct model *m)
+{
+    for (uint32_t i = 0, node = pick(m, NODES), step = 1 + pick(m, 2); i < NODES; i++) {
+        node = (node + step) % NODES;
+        if (!pick(m, 3)) {
+            cluster_kill(&c, node), cluster_start(&c, node);
+            cluster_run(&c, pick(m, 200));
+        }
+        restart(node);
+    }
+}
+
+static void run_step(struct model *m)
+{
+    uint32_t kind = pick(m, 8), node = pick(m, NODES);
+    if (kind < 2) {
+        edit_files(m), restart_in_any_order(m);
+    } else if (kind < 4) {
+        edit_files(m), call(node, "ACL LOAD");
+        memcpy(m->user, m->line, sizeof m->user);
+    } else if (kind == 4) {
+        save_to_all(node);
+        memcpy(m->line, m->user, sizeof m->user);
+    } else if (kind == 5) {
+        restart(node);
+    } else {
+        run_command(m);
+    }
+}
+
+TEST(random_edits_loads_saves_commands_and_crashes_do_what_the_operator_means, CI)
+{
+    for (uint32_t seed = 0; seed < test_rounds(10); seed++) {
+        struct model m = {.next_password = FILE_PASSWORDS};
+        prng_init(&m.random, seed);
+        start(seed % 2, "");
+        for (int step = 0; step < 30; step++) {
+            run_step(&m);
+            for (uint32_t i = 0; i < USERS; i++) {
+                SCOPED_BUF rules = {};
+                put_rules(&m.user[i], &rules);
+                expect_user(i ? "u1" : "u0", m.user[i].exists ? string_of(&rules) : nullptr);
+            }
+        }
+        cluster_deinit(&c);
+    }
+}
