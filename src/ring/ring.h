@@ -36,6 +36,7 @@
 #define CLUSTER_VERSION          28 /* the highest cluster version that this build supports */
 #define CLUSTER_VERSION_MIN      27 /* the lowest at which it runs; see upgrade.h for older data */
 #define CLUSTER_VERSION_PROMISED 28 /* adds wire_command.promised and caller.is_woken */
+#define CLUSTER_VERSION_DROPPED  28 /* adds WIRE_DROPPED */
 
 enum ring_node_state {
     RING_NODE_FREE, /* no node has this id */

@@ -402,6 +402,8 @@ bool replicas_open(struct node *n, char *error, size_t error_size);
 /* Handles a request (CREATE frame) from a member of a replication group to create a replica of that
  * group on this node. The new replica starts empty and waits for a snapshot. */
 void replica_on_create(struct peer *p, struct bytes payload);
+/* Handles the reply that the replica can never be created. Returns false if it is malformed. */
+[[nodiscard]] bool replica_on_dropped(struct peer *p, struct bytes payload);
 /* Sends a request to create a replica to a node that is a member of the replication group but has
  * no replica of it yet. Repeats the request at most every 250 ms. */
 void replica_send_create(struct group *g, struct group_peer *gp);

@@ -162,6 +162,9 @@ bool peer_on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t ty
     case WIRE_RING_REQUEST: ring_on_request(p, payload); return true;
     case WIRE_RING: ring_on_rows(p, payload); return true;
     case WIRE_CREATE: replica_on_create(p, payload); return true;
+    case WIRE_DROPPED:
+        if (!replica_on_dropped(p, payload)) break;
+        return true;
     case WIRE_SNAP_BEGIN: transfer_on_begin(p, payload); return true;
     case WIRE_SNAP_CHUNK: transfer_on_chunk(p, payload); return true;
     case WIRE_SNAP_ACK: transfer_on_ack(p, payload); return true;

@@ -324,6 +324,23 @@ static bool drop_learners(struct group *g)
     return true;
 }
 
+/* Removes a member that has dropped its replica in a history which the group has lost. It can never
+ * vote under that id again, and the placement then adds a new one. Returns false if there is none.
+ */
+static bool remove_dropped_member(struct group *g)
+{
+    struct paxos_config c = {.next_replica = g->config.next_replica};
+    for (const struct paxos_member *m = g->config.member; m < g->config.member + g->config.count;
+         m++) {
+        const struct group_peer *gp = group_peer(g, m->node);
+        if (!gp || gp->dropped != m->replica || c.count < m - g->config.member)
+            c.member[c.count++] = *m;
+    }
+    if (c.count == g->config.count || !may_change(g) || !is_safe(g, &c)) return false;
+    request_config(g, &c);
+    return true;
+}
+
 /* Removing a member would restart the snapshot that it is sending to a member that stays. */
 static bool removes_sender(struct group *g, const struct paxos_config *next)
 {
@@ -556,7 +573,7 @@ void reconcile(struct group *g)
         report_config(g);
     if (g->shard->sealed)
         merge_reconcile(g);
-    else if (supersede_map_config(g) || awaits_map_correction(g))
+    else if (supersede_map_config(g) || awaits_map_correction(g) || remove_dropped_member(g))
         return;
     else if (g->row.target_count)
         reconcile_members(g);

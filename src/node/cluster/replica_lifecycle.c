@@ -211,6 +211,27 @@ static bool range_is_taken(struct node *n, const struct wire_create *w)
     return false;
 }
 
+static void send_dropped(struct peer *p, const struct wire_create *w)
+{
+    if (node_cluster_version(p->node) < CLUSTER_VERSION_DROPPED) return;
+    struct buf *out = peer_out(p->node, p->id);
+    if (!out) return;
+    size_t begun = wire_begin(out, WIRE_DROPPED);
+    buf_u32(out, w->group);
+    buf_u16(out, w->replica);
+    wire_end(out, begun);
+}
+
+bool replica_on_dropped(struct peer *p, struct bytes payload)
+{
+    struct reader r = reader_of(payload);
+    struct group *g = group_find(p->node, reader_u32(&r));
+    uint16_t replica = reader_u16(&r);
+    struct group_peer *gp = !r.bad && g && g->px ? group_peer(g, p->id) : nullptr;
+    if (gp) gp->dropped = replica;
+    return !r.bad;
+}
+
 /* A replica that already exists here or has a tombstone here is not created again. Nor is one whose
  * slots overlap another local replica, because a split that the other replica has yet to apply will
  * create it. The new replica always starts from a snapshot, however short the log is, because older
@@ -228,6 +249,7 @@ void replica_on_create(struct peer *p, struct bytes payload)
     if (group_newest_successor(n, w.group)) return;
     struct group *g = group_get_or_create(n, w.group);
     bool tombstoned = w.replica <= g->lifecycle.tombstone;
+    if (tombstoned && !g->px) send_dropped(p, &w);
     if (!n->lifecycle.active || g->lifecycle.pending || g->lifecycle.dropping || tombstoned ||
         w.replica <= g->replica)
         return;

@@ -107,6 +107,7 @@ struct group_peer {
     uint64_t unreadable_at;  /* the last position that could not be read from the WAL for it */
     bool reading;            /* log entries are being read from the WAL for it */
     bool needs_snapshot;     /* it needs entries that the WAL no longer has */
+    uint16_t dropped;        /* it has answered a CREATE for this replica id with WIRE_DROPPED */
     uint64_t create_sent_at; /* when a CREATE frame was last sent to it */
     uint8_t consistency;     /* enum consistency: result of the last checksum comparison */
     uint64_t checkpoint_position,

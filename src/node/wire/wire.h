@@ -72,6 +72,7 @@ enum wire_type {
     WIRE_ATTACHMENT, /* the receipts of an entry that follows (node/replica/attachments.h) */
     WIRE_REPAIR,     /* a diff_message (shard/range_diff.h) */
     WIRE_RELAY,      /* target:2; precedes HELLO on a connection to a relay (cluster/relay.h) */
+    WIRE_DROPPED,    /* group:4, replica:2; reply to CREATE: that replica has a tombstone here */
 };
 
 struct wire_hello {
