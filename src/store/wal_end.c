@@ -49,6 +49,7 @@ static const uint8_t *encode(struct wal *l, uint8_t *raw, uint64_t boot)
     e->written_at = io_now(l->io);
     e->sequence = l->segment[l->segment_count - 1]->sequence;
     e->writes = l->stats.writes;
+    e->follows_flush = false;
     if (e->written_at >= e->doubt_until) e->written.boot = boot;
     e->written.wal_id = l->wal_id;
     e->written.lsn = durable_lsn(l);
@@ -87,7 +88,7 @@ uint64_t wal_end_deadline(const struct wal *l)
     uint64_t at = e->written_at < e->doubt_until ? e->doubt_until : UINT64_MAX;
     if (durable_lsn(l) <= e->written.lsn) return at;
     const struct wal_segment *tail = l->segment[l->segment_count - 1];
-    if (tail->sequence != e->sequence && tail->written) return 0;
+    if (e->follows_flush || (tail->sequence != e->sequence && tail->written)) return 0;
     bool is_busy = l->stats.writes - e->writes >= BUSY_WRITES;
     return u64_min(at, e->written_at + (is_busy ? BUSY_NS : QUIET_NS));
 }
@@ -116,6 +117,11 @@ void wal_end_update(struct wal *l, uint64_t now)
     e->is_writing = true;
     l->pending++;
     io_file_write(l->io, e->file, &e->op);
+}
+
+void wal_end_note_flush(struct wal *l)
+{
+    l->end.follows_flush |= durable_lsn(l) > l->end.written.lsn;
 }
 
 void wal_note_clean_stop(struct wal *l)

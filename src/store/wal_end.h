@@ -26,7 +26,7 @@ struct wal_end {
     struct io_file *file; /* NULL if it could not be created */
     uint8_t *raw;
     struct io_write op;
-    bool is_writing;
+    bool is_writing, follows_flush;
     struct wal_end_record written;
     uint64_t written_at, sequence,
         writes;           /* the time, the tail segment and the WAL's writes then */
@@ -38,5 +38,8 @@ void wal_end_open(struct wal *l);
 /* Returns when wal_end_update has something to write, or UINT64_MAX. */
 uint64_t wal_end_deadline(const struct wal *l);
 void wal_end_update(struct wal *l, uint64_t now);
+/* Makes the next update due at once. Call it after each flush: a WAL that reaches the file's
+ * position then has all entries of the store, even if the store cannot tell its own position. */
+void wal_end_note_flush(struct wal *l);
 
 #endif

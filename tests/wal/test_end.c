@@ -34,6 +34,19 @@ static void expect_refusal(struct rig *g)
     rig_deinit(g);
 }
 
+TEST(a_flush_records_the_end_at_once)
+{
+    struct rig g;
+    rig_init(&g, 1, SEGMENT_BYTES);
+    rig_start(&g);
+    append(&g, 1, 3);
+    uint64_t before = wal_end_load(&g.f.io).lsn;
+    wal_end_note_flush(g.l);
+    pass(&g, 0);
+    assert_true(wal_end_load(&g.f.io).lsn >= before + 2);
+    rig_deinit(&g);
+}
+
 TEST(a_missing_newest_segment_is_noticed_at_once)
 {
     struct rig g;

@@ -5,6 +5,7 @@
 #include "node/replica/log_hooks.h"
 #include "base/assert.h"
 #include "base/mem.h"
+#include "store/wal_end.h"
 
 #include <errno.h>
 
@@ -359,6 +360,7 @@ void group_flush_done(void *ctx, struct shard *s, int error)
         return;
     }
     g->retention.flush_retry_at = 0;
+    wal_end_note_flush(n->wal);
     if (s->sealed)
         node_send_state_now(n); /* the leader waits for the report that the seal is flushed */
     group_update_wal_floor(g);
