@@ -25,11 +25,20 @@ struct engine_inspection {
     /* Set for ENGINE_READABLE, and if the repair has not begun. The caller closes it. Ingestions
      * fail with -EROFS. */
     struct engine *engine;
-    uint64_t sequence; /* Higher in a later state of the same store. */
+    uint64_t sequence;    /* Not lower in a later state of the same store. */
+    uint64_t newest_file; /* An ingestion that overlaps no stored file raises only this number. */
     /* The manifest differs from its copy (rocks_manifest.hh), so the SSTs that it does not list may
      * have rows that exist nowhere else. */
     bool is_doubtful;
 };
+
+/* Returns true if only `a` has an engine, or if it has a later state of the same store. */
+static inline bool engine_inspection_is_newer(const struct engine_inspection *a,
+                                              const struct engine_inspection *b)
+{
+    if (!a->engine || !b->engine) return a->engine;
+    return a->sequence != b->sequence ? a->sequence > b->sequence : a->newest_file > b->newest_file;
+}
 
 /* Writes a line with the cause and the remedy to `error` unless it returns an engine. */
 [[nodiscard]] struct engine_inspection
@@ -41,7 +50,7 @@ engine_rocks_inspect_copy(const struct engine_rocks_options *options, char *erro
                           size_t error_size);
 
 /* Makes iterators leave out the files with the replicas' records, so that damage in those cannot
- * fail a read of the rows. Reads of the records then fail. */
+ * fail a read of the rows. Only point reads then find records. */
 void engine_rocks_skip_records(struct engine *e);
 
 /* Visits every row of the range that a point read finds, whatever the damage around it. It also

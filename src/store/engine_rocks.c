@@ -39,7 +39,6 @@
 #define RESERVE_SMALL_BYTES   (12u << 20)
 #define OPEN_FILE_CACHE_BYTES (32u << 10) /* The block cache that allows one more open file. */
 #define OPEN_FILES_MIN        32u
-#define SHORTAGE_REMEDY       "raise the limit on open files or memory"
 #define DROP_BYTES_MIN        (128u << 10)
 /* RocksDB compacts level 0 itself at this many files, when the merges have fallen behind. */
 #define LEVEL0_FILES_MAX 64
@@ -743,6 +742,16 @@ struct engine *engine_rocks_open(const struct engine_rocks_options *options, cha
 
 /* ---- reading only ---- */
 
+static uint64_t newest_file(struct engine *e)
+{
+    uint64_t newest = 0;
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks_of(e)->db);
+    for (int i = 0; i < rocksdb_livefiles_count(files); i++)
+        newest = u64_max(newest, rocks_file_of_error(rocksdb_livefiles_name(files, i)));
+    rocksdb_livefiles_destroy(files);
+    return newest;
+}
+
 static struct engine_inspection inspect(const struct engine_rocks_options *options,
                                         const char *manifest, char *error, size_t error_size)
 {
@@ -752,6 +761,7 @@ static struct engine_inspection inspect(const struct engine_rocks_options *optio
         .condition = e && o.condition != ENGINE_IN_REPAIR ? ENGINE_READABLE : o.condition,
         .engine = e,
         .sequence = e ? rocksdb_get_latest_sequence_number(rocks_of(e)->db) : 0,
+        .newest_file = e ? newest_file(e) : 0,
         .is_doubtful = o.manifest_state == ROCKS_MANIFEST_DIFFERS};
 }
 
@@ -787,17 +797,6 @@ static void find_manifest(const char *store, const char *folder, uint64_t *numbe
     if (dir) (void)closedir(dir);
 }
 
-/* An ingestion that overlaps no stored file does not raise the sequence number. */
-static uint64_t newest_file(struct engine *e)
-{
-    uint64_t newest = 0;
-    const rocksdb_livefiles_t *files = rocksdb_livefiles(rocks_of(e)->db);
-    for (int i = 0; i < rocksdb_livefiles_count(files); i++)
-        newest = u64_max(newest, rocks_file_of_error(rocksdb_livefiles_name(files, i)));
-    rocksdb_livefiles_destroy(files);
-    return newest;
-}
-
 struct engine_inspection engine_rocks_inspect_copy(const struct engine_rocks_options *options,
                                                    char *error, size_t error_size)
 {
@@ -808,9 +807,7 @@ struct engine_inspection engine_rocks_inspect_copy(const struct engine_rocks_opt
     struct engine_inspection a = inspect(options, (const char *)copy.data, error, error_size),
                              b = inspect(options, (const char *)original.data, ignored,
                                          sizeof ignored);
-    bool is_b_newer =
-        b.engine && (!a.engine || b.sequence > a.sequence ||
-                     (b.sequence == a.sequence && newest_file(b.engine) > newest_file(a.engine)));
+    bool is_b_newer = engine_inspection_is_newer(&b, &a);
     struct engine *unused = is_b_newer ? a.engine : b.engine;
     if (unused) engine_close(unused);
     return is_b_newer ? b : a;

@@ -16,6 +16,7 @@
 #include <rocksdb/c.h>
 #include <stdatomic.h>
 
+#define SHORTAGE_REMEDY      "raise the limit on open files or memory"
 #define PLANES_COPY          "planes" /* Begins the names of files in INGEST_DIR. */
 #define RESERVE_KEPT_DIVISOR 4        /* This part of the reserve is only for essential files. */
 /* Disk space kept free for RocksDB's manifest, which reaches slightly over 4 MiB. */

@@ -17,6 +17,7 @@
 #include "store/rocks_erase.h"
 #include "store/rocks_fs.h"
 #include "store/rocks_merge.h"
+#include "store/rocks_own_file.h"
 #include "store/clear.h"
 #include "store/rocks_salvage.h"
 #include "base/assert.h"
@@ -443,13 +444,17 @@ static void ingest_above_damage(struct ingest *g)
 
 static void settle_planes(struct engine_rocks *r)
 {
-    if (!rocks_planes_settle(r)) return;
+    SCOPED_BUF line = {};
+    int error = rocks_planes_settle(r);
+    if (!error) return;
     r->needs_reopen = true;
-    if (r->fatal)
-        r->fatal(r->ctx,
-                 "the storage engine can neither write nor delete its files " INGEST_DIR
-                 "/" PLANES_COPY "*; the node is exiting and has lost no data; fix the disk "
-                 "and restart the node");
+    buf_printf(&line,
+               "the storage engine can neither write nor delete its files " INGEST_DIR
+               "/" PLANES_COPY "* (%s); the node is exiting and has lost no data; %s and restart "
+               "the node%c",
+               strerror(-error),
+               rocks_own_file_is_shortage(error) ? SHORTAGE_REMEDY : "fix the disk", 0);
+    if (r->fatal) r->fatal(r->ctx, (const char *)line.data);
 }
 
 /* Adds the files to the store, and publishes `next` unless it is NULL. */

@@ -772,7 +772,10 @@ int rocks_fs_write_file(struct rocks_fs *fs, const char *file, const void *data,
 {
     std::unique_ptr<rocksdb::Env> env = fs->env_over(rocksdb::FileSystem::Default());
     Slice contents(static_cast<const char *>(data), size);
-    return errno_of(rocksdb::WriteStringToFile(env.get(), contents, file, true));
+    rocksdb::Status s = rocksdb::WriteStringToFile(env.get(), contents, file, true);
+    for (int error : {ENFILE, EMFILE, ENOMEM})
+        if (has_errno(s, error)) return -error;
+    return errno_of(s);
 }
 
 int rocks_fs_read_file(struct rocks_fs *fs, const char *file, void *out, size_t *size)

@@ -10,6 +10,15 @@
 
 static constexpr off_t FILE_BYTES_MAX = 256 << 20; /* A larger file counts as damaged. */
 
+/* Pauses and returns true if a call should be repeated, because it has lacked descriptors or memory
+ * for less than 5 s (INV-FS-3). */
+static bool waits_out_shortage(int error, unsigned *retries)
+{
+    if (!rocks_own_file_is_shortage(error) || ++*retries > 100) return false;
+    (void)usleep(50'000);
+    return true;
+}
+
 static char *path_of(struct rocks_own_file f, const char *suffix, struct buf *out)
 {
     buf_printf(out, "%s/%s%s%c", f.store, f.name, suffix, 0);
@@ -21,11 +30,19 @@ static int sync_parent(struct rocks_own_file f)
     SCOPED_BUF name = {};
     char *path = path_of(f, "", &name);
     *strrchr(path, '/') = 0;
-    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int fd;
+    unsigned retries = 0;
+    do fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    while (fd < 0 && waits_out_shortage(-errno, &retries));
     if (fd < 0) return -errno;
     int error = fsync(fd) == 0 ? 0 : -errno;
     (void)close(fd);
     return error;
+}
+
+bool rocks_own_file_is_shortage(int error)
+{
+    return error == -EMFILE || error == -ENFILE || error == -ENOMEM;
 }
 
 int rocks_own_file_write(struct rocks_own_file f, struct bytes body)
@@ -35,7 +52,10 @@ int rocks_own_file_write(struct rocks_own_file f, struct bytes body)
     buf_u64(&whole, f.magic);
     buf_u64(&whole, hash64(body, 0));
     buf_append_bytes(&whole, body);
-    int error = rocks_fs_write_file(f.fs, from, whole.data, whole.size);
+    int error;
+    unsigned retries = 0;
+    do error = rocks_fs_write_file(f.fs, from, whole.data, whole.size);
+    while (waits_out_shortage(error, &retries));
     if (!error && rename(from, path_of(f, "", &name)) != 0) error = -errno;
     return error ? error : sync_parent(f);
 }

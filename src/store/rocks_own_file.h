@@ -16,6 +16,8 @@ struct rocks_own_file {
     uint64_t magic;
 };
 
+/* Returns true if one of the results below means that descriptors or memory were lacking. */
+bool rocks_own_file_is_shortage(int error);
 /* After a failure, the file has either its old or its new contents. */
 [[nodiscard]] int rocks_own_file_write(struct rocks_own_file f, struct bytes body);
 /* Appends to `body`. Returns -ENOENT if the file is missing, and -EBADMSG if it is damaged. */

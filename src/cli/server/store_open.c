@@ -74,7 +74,7 @@ static struct engine *choose_newer(const struct engine_rocks_options *options,
 {
     char ignored[128];
     struct engine_inspection copy = engine_rocks_inspect_copy(options, ignored, sizeof ignored);
-    bool is_newer = copy.engine && (!seen->engine || copy.sequence > seen->sequence);
+    bool is_newer = engine_inspection_is_newer(&copy, seen);
     struct engine *unused = is_newer ? seen->engine : copy.engine;
     if (unused) engine_close(unused);
     return is_newer ? copy.engine : seen->engine;
