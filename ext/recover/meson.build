@@ -1,5 +1,5 @@
-recover_lib = static_library('synod_recover', 'recovery.c', 'recovery_txns.c', 'remnant.c',
-  'remnant_trim.c', 'survivor.c', include_directories: root_inc, dependencies: node_dep)
+recover_lib = static_library('synod_recover', 'lost_records.c', 'recovery.c', 'recovery_txns.c',
+  'remnant.c', 'remnant_trim.c', 'survivor.c', include_directories: root_inc, dependencies: node_dep)
 
 recover_node_lib = static_library('synod_recover_node', 'discard.c', 'discard_command.c', 'value_rescue.c',
   include_directories: root_inc, dependencies: node_dep)

@@ -213,26 +213,28 @@ static const char *time_of(uint64_t ts, char out[DATE_SIZE])
     return commit_ts_ms(ts) ? date_format(commit_ts_ms(ts), DATE_EXACT, out) : "the start";
 }
 
-/* Returns a replica with keys of the part that are newer than the backup which replaces them. */
+/* Returns a replica whose keys of the part may be newer than the backup which replaces them. */
 static const struct survivor_replica *left_out_of(const struct recovery_plan *plan,
                                                   const struct recovery_part *p)
 {
     if (!plan->input.salvages || !p->uses_backup || p->log) return nullptr;
     for (uint16_t slot = p->slot_lo; slot < p->slot_hi; slot++) {
         const struct survivor_replica *r = remnant_source(plan, slot);
-        if (r && r->end_ts > p->to_ts) return r;
+        if (r && (r->end_ts > p->to_ts || r->origin == RECORD_LOST)) return r;
     }
     return nullptr;
 }
 
-/* Returns a survivor whose rows the plan uses although its log may not continue them. */
-static const struct survivor *find_gap(const struct recovery_plan *plan)
+/* Returns a survivor whose rows the plan uses although its log may not continue them. With
+ * `is_unplaced`, the log may also end before them. */
+static const struct survivor *find_gap(const struct recovery_plan *plan, bool is_unplaced)
 {
-    for (const struct recovery_part *p = plan->part; p < plan->part + plan->part_count; p++) {
-        const struct survivor_replica *r =
-            recovery_part_is_empty(p) ? remnant_source(plan, p->slot_lo) : p->base;
-        if (r && survivor_may_have_gap(r)) return r->survivor;
-    }
+    for (const struct recovery_part *p = plan->part; p < plan->part + plan->part_count; p++)
+        for (uint16_t slot = p->slot_lo; slot < p->slot_hi; slot++) {
+            const struct survivor_replica *r =
+                recovery_part_is_empty(p) ? remnant_rows(plan, slot) : p->base;
+            if (r && r->may_have_gap && (r->is_unplaced || !is_unplaced)) return r->survivor;
+        }
     return nullptr;
 }
 
@@ -240,13 +242,15 @@ static void print_part(const struct recovery_plan *plan, const struct recovery_p
 {
     char slots[16], time[DATE_SIZE];
     snprintf(slots, sizeof slots, "%u-%u", p->slot_lo, p->slot_hi - 1u);
-    const struct survivor_replica *remnant = remnant_source(plan, p->slot_lo);
+    const struct survivor_replica *remnant = remnant_rows(plan, p->slot_lo);
+    if (!remnant) remnant = remnant_source(plan, p->slot_lo);
     if (recovery_part_is_empty(p) && remnant)
         return (void)printf("  %-12s %-25s %s: ONLY THE KEYS THAT ARE STILL WHOLE\n", slots, "-",
                             remnant->survivor->name);
     if (recovery_part_is_empty(p))
         return (void)printf("  %-12s %-25s none: ALL THESE KEYS ARE LOST\n", slots, "-");
-    printf("  %-12s %-25s %s", slots, time_of(p->to_ts, time),
+    bool has_time = !p->base || (commit_ts_ms(p->to_ts) && !p->base->is_unplaced);
+    printf("  %-12s %-25s %s", slots, has_time ? time_of(p->to_ts, time) : "its last stored write",
            p->base ? p->base->survivor->name : "the backup");
     if (p->log && p->log != p->base) printf(", and the log in %s", p->log->survivor->name);
     putchar('\n');
@@ -279,12 +283,16 @@ static void print_rows_at_risk(const struct recovery_plan *plan)
                    "old files of %s, because `synod recover --apart` can read their whole keys.\n",
                    p->slot_lo, p->slot_hi - 1u, newer->survivor->name);
     }
-    if (find_gap(plan))
-        printf(
-            "Also lost: EARLIER WRITES, although later ones are kept, because %s has lost both "
-            "its records and a part of its log.\nSome values may also lack later writes, even if "
-            "they are not named below.\n",
-            find_gap(plan)->name);
+    const struct survivor *gap = find_gap(plan, false), *unplaced = find_gap(plan, true);
+    if (gap)
+        printf("Also lost: EARLIER WRITES, although later ones are kept, because %s has lost its "
+               "records, and its log may be incomplete.\nSome values may also lack later writes, "
+               "even if they are not named below.\n",
+               gap->name);
+    if (unplaced)
+        printf("The log in %s may be older than the stored keys, so it ONLY ADDS KEYS.\nIts other "
+               "changes are lost unless they were stored, and deleted keys may return.\n",
+               unplaced->name);
     if (has_empty_part)
         puts("Incomplete slots may lose idempotency tokens, so a resent write may be applied "
              "twice.");
@@ -594,7 +602,7 @@ static int note_loss(const struct recover *r)
     size_t start = line.size;
     if (recovery_part_is_empty(plan->part))
         buf_printf(&line, "any unreadable functions and search indexes, ");
-    if (find_gap(plan)) buf_printf(&line, "some writes before the damage in its log, ");
+    if (find_gap(plan, false)) buf_printf(&line, "some writes before the damage in its log, ");
     if (empty_slots)
         buf_printf(&line, "the unreadable keys and tokens of %u slots, and ", empty_slots);
     buf_printf(&line, "all writes after %s", time_of(last_ts, time));

@@ -63,8 +63,8 @@ static bool find_base(const struct planner *p, const struct choice *c, uint16_t 
                       uint64_t cut_ts, struct recovery_part *out)
 {
     const struct survivor_replica *base = base_suits(c->log, c, slot, cut_ts) ? c->log : NULL;
-    for (size_t i = 0; (!base || base->survivor->lacks_records) && i < p->replica_count; i++)
-        if ((!base || !p->replica[i]->survivor->lacks_records) &&
+    for (size_t i = 0; (!base || base->origin == RECORD_LOST) && i < p->replica_count; i++)
+        if ((!base || p->replica[i]->origin == RECORD_READ) &&
             base_suits(p->replica[i], c, slot, cut_ts))
             base = p->replica[i];
     *out = (struct recovery_part){.uses_backup = !base,
@@ -309,8 +309,7 @@ static const struct survivor_replica *find_other_history(const struct planner *p
         const struct survivor_replica *r = p->replica[i];
         const struct survivor_replica *newest = map_get(&p->newest, r->record.group);
         uint64_t ts = last_chosen_ts(r);
-        bool is_comparable =
-            !newest->is_behind && !r->survivor->lacks_records && ts > newest->from_ts;
+        bool is_comparable = !newest->is_behind && r->origin == RECORD_READ && ts > newest->from_ts;
         if (r->is_forked != newest->is_forked || (is_comparable && !survivor_continues(newest, ts)))
             return r;
     }
@@ -400,16 +399,25 @@ struct sources {
     const struct replay_supplement *more; /* may be NULL */
 };
 
+static bool add_bases(const struct recovery_plan *plan, struct replay *r, bool is_unplaced)
+{
+    for (const struct recovery_part *p = plan->part; p < plan->part + plan->part_count; p++)
+        if (p->base && p->base->is_unplaced == is_unplaced &&
+            !((!is_unplaced || replay_end_entries(r, p->slot_lo, p->slot_hi)) &&
+              replay_add_rows(r, p->base->survivor->name, p->base->survivor->engine, p->slot_lo,
+                              p->slot_hi, p->base->record.now_ms)))
+            return false;
+    return true;
+}
+
 static bool add_survivors(const void *ctx, struct replay *r, char *error)
 {
     const struct sources *from = ctx;
     const struct recovery_plan *plan = from->plan;
-    for (const struct recovery_part *p = plan->part; p < plan->part + plan->part_count; p++)
-        if (p->base && !replay_add_rows(r, p->base->survivor->name, p->base->survivor->engine,
-                                        p->slot_lo, p->slot_hi, p->base->record.now_ms))
-            return false;
+    if (!add_bases(plan, r, false)) return false;
     for (size_t i = 0; i < plan->part_count; i++)
         if (plan->part[i].log && !add_log(plan, i, r, error)) return false;
+    if (!add_bases(plan, r, true)) return false;
     return !from->more || from->more->run(from->more->ctx, r, error);
 }
 

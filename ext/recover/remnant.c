@@ -83,10 +83,21 @@ const struct survivor_replica *remnant_source(const struct recovery_plan *plan, 
     return witness->end_ts > data->end_ts && join_ts(data, witness) ? witness : data;
 }
 
+const struct survivor_replica *remnant_rows(const struct recovery_plan *plan, uint16_t slot)
+{
+    return newest_of(plan, slot, false);
+}
+
+/* Returns the time in the log at which the replica's rows are added. */
+static uint64_t base_ts(const struct survivor_replica *r)
+{
+    return r->is_unplaced ? r->end_ts : r->record.commit_ts;
+}
+
 static int compare_bases(const void *x, const void *y)
 {
-    uint64_t a = ((const struct source *)x)->replica->record.commit_ts,
-             b = ((const struct source *)y)->replica->record.commit_ts;
+    uint64_t a = base_ts(((const struct source *)x)->replica),
+             b = base_ts(((const struct source *)y)->replica);
     return (a > b) - (a < b);
 }
 
@@ -135,11 +146,10 @@ static struct engine *base_before_gap(void *ctx, uint16_t slot)
     struct origin *o = ctx;
     struct history *h = &o->history;
     const struct survivor_replica *base = o->part->base;
-    if (base) return survivor_may_have_gap(base) ? base->survivor->engine : nullptr;
+    if (base) return base->may_have_gap ? base->survivor->engine : nullptr;
     history_select(h, remnant_source(h->plan, slot));
     for (size_t i = 0; i < h->count; i++)
-        if (survivor_may_have_gap(h->source[i].replica))
-            return h->source[i].replica->survivor->engine;
+        if (h->source[i].replica->may_have_gap) return h->source[i].replica->survivor->engine;
     return nullptr;
 }
 
@@ -191,6 +201,8 @@ static void copy_rows(struct copy *c, const struct survivor_replica *from)
     be16_put(lo, c->cut[0].slot_lo);
     be16_put(hi, c->cut[c->cut_count - 1].slot_hi);
     c->from = from;
+    for (size_t i = 0; from->is_unplaced && !c->has_failed && i < c->cut_count; i++)
+        c->has_failed = !replay_end_entries(c->replay, c->cut[i].slot_lo, c->cut[i].slot_hi);
     engine_rocks_each_key(from->survivor->engine,
                           (struct engine_range){bytes_of(lo, 2), bytes_of(hi, 2)}, copy_row, c);
 }
@@ -271,7 +283,7 @@ static void add_remnant(struct copy *c, const struct survivor_replica *newest)
     c->ts = newest->from_ts;
     for (size_t i = 0; i < h->count; i++) c->ts = u64_min(c->ts, h->source[i].replica->from_ts);
     for (size_t i = 0; i < h->count; i++) {
-        apply_logs(c, u64_min(h->source[i].replica->record.commit_ts, newest->end_ts));
+        apply_logs(c, u64_min(base_ts(h->source[i].replica), newest->end_ts));
         copy_rows(c, h->source[i].replica);
     }
     apply_logs(c, newest->end_ts);
@@ -308,7 +320,7 @@ bool remnant_replay(const struct recovery_plan *plan, struct replay_options opti
     int failed = 0;
     for (size_t i = 0; good && !failed && i < plan->part_count; i++) {
         const struct recovery_part *p = origin.part = &plan->part[i];
-        if (recovery_part_is_empty(p) || (p->base && p->base->survivor->lacks_records))
+        if (recovery_part_is_empty(p) || (p->base && p->base->origin == RECORD_LOST))
             failed = remnant_trim(&trim, p->slot_lo, p->slot_hi);
     }
     mem_free(origin.history.source);

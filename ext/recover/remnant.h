@@ -16,6 +16,8 @@
 /* Returns the replica whose history the slot gets if the plan leaves it empty, or nullptr. */
 [[nodiscard]] const struct survivor_replica *remnant_source(const struct recovery_plan *plan,
                                                             uint16_t slot);
+/* Returns the newest replica that has rows of the slot, or NULL. */
+const struct survivor_replica *remnant_rows(const struct recovery_plan *plan, uint16_t slot);
 
 /* Like recovery_replay, but also fills the empty parts of the plan with their remnants. The
  * survivors' engines must be on RocksDB. Checks the values of those parts, and of the parts whose

@@ -1,9 +1,9 @@
 #include "ext/recover/survivor.h"
 
 #include "base/array.h"
+#include "ext/recover/lost_records.h"
 #include "node/replica/fork.h"
 #include "paxos/msg.h"
-#include "ring/ring.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
 
@@ -39,17 +39,22 @@ static void note_config(struct survivor_replica *r, struct bytes encoded)
         if (m->replica == r->record.replica && !r->survivor->node) r->survivor->node = m->node;
 }
 
+struct survivor_replica *survivor_add(struct survivor *s, const struct shard_record *record)
+{
+    ARRAY_RESERVE(s->replica, s->capacity, s->count + 1);
+    struct survivor_replica *r = &s->replica[s->count++];
+    for (; r > s->replica && r[-1].record.group > record->group; r--) *r = r[-1];
+    *r = (struct survivor_replica){s, *record};
+    note_config(r, record->config);
+    r->record.holes = r->record.config = (struct bytes){0};
+    (void)range_set_decode(&r->holes, record->holes);
+    note_holes(s, record);
+    return r;
+}
+
 static void add_replica(void *ctx, const struct shard_record *record)
 {
-    struct survivor *s = ctx;
-    if (record->state != SHARD_LIVE) return;
-    ARRAY_RESERVE(s->replica, s->capacity, s->count + 1);
-    s->replica[s->count] = (struct survivor_replica){s, *record};
-    note_config(&s->replica[s->count], record->config);
-    s->replica[s->count].record.holes = (struct bytes){0};
-    s->replica[s->count++].record.config = (struct bytes){0};
-    (void)range_set_decode(&s->replica[s->count - 1].holes, record->holes);
-    note_holes(s, record);
+    if (record->state == SHARD_LIVE) (void)survivor_add(ctx, record);
 }
 
 static int compare_group(const void *group, const void *replica)
@@ -59,74 +64,14 @@ static int compare_group(const void *group, const void *replica)
     return (a > b) - (a < b);
 }
 
-static int compare_replicas(const void *a, const void *b)
-{
-    return compare_group(&((const struct survivor_replica *)a)->record.group, b);
-}
-
-static void replica_deinit(struct survivor_replica *r)
+void survivor_replica_deinit(struct survivor_replica *r)
 {
     mem_free(r->log);
     buf_deinit(&r->configs);
     range_set_deinit(&r->holes);
 }
 
-/* Appends the readable rows of one type from the cluster map in slot 0. */
-static void read_stored_map(struct engine *engine, uint8_t type, struct buf *map)
-{
-    SCOPED_BUF lo = {}, hi = {};
-    struct engine_iter *it;
-    struct bytes key, value;
-    keys_system(&lo, bytes_of(&type, 1));
-    keys_system(&hi, bytes_of(&(uint8_t){type + 1}, 1));
-    if (engine_scan_new(engine, nullptr, buf_bytes(&lo), buf_bytes(&hi), &it) != ENGINE_FOUND)
-        return;
-    while (engine_iter_next(engine, it, &key, &value) == ENGINE_FOUND) buf_blob(map, value);
-    engine_iter_free(engine, it);
-}
-
-/* Returns 0 unless the cluster has only one node. */
-static uint16_t only_node(struct bytes rows)
-{
-    struct ring_row row;
-    uint16_t node = 0;
-    for (struct reader map = reader_of(rows);
-         reader_remaining(&map) && ring_row_decode(reader_blob(&map), &row);) {
-        if (row.type != RING_ROW_NODE || row.node.state == RING_NODE_REMOVED) continue;
-        if (node) return 0;
-        node = row.node.id;
-    }
-    return node;
-}
-
-/* A learner may lack a part of its rows. */
-static bool list_from_map(struct survivor *s)
-{
-    struct ring_row row;
-    SCOPED_BUF rows = buf_copy(s->map);
-    if (!s->map.size) read_stored_map(s->engine, RING_ROW_GROUP, &rows);
-    if (!s->node) s->node = only_node(s->map);
-    while (s->count) replica_deinit(&s->replica[--s->count]);
-    for (struct reader map = reader_of(buf_bytes(&rows));
-         reader_remaining(&map) && ring_row_decode(reader_blob(&map), &row);) {
-        if (row.type != RING_ROW_GROUP || row.group.state != RING_GROUP_SERVING) continue;
-        const struct ring_group *g = &row.group;
-        int at = paxos_config_member(&g->config, s->node);
-        if (at < 0 || g->config.member[at].role == PAXOS_LEARNER) continue;
-        SCOPED_BUF config = {0};
-        paxos_config_encode(&g->config, &config);
-        add_replica(s, &(struct shard_record){.group = g->id,
-                                              .state = SHARD_LIVE,
-                                              .replica = g->config.member[at].replica,
-                                              .slot_lo = g->slot_lo,
-                                              .slot_hi = g->slot_hi,
-                                              .config = buf_bytes(&config)});
-    }
-    if (s->count) qsort(s->replica, s->count, sizeof *s->replica, compare_replicas);
-    return s->lacks_records = s->count;
-}
-
-static struct survivor_replica *find_replica(const struct survivor *s, uint32_t group)
+struct survivor_replica *survivor_find(const struct survivor *s, uint32_t group)
 {
     if (!s->count) return NULL;
     return bsearch(&group, s->replica, s->count, sizeof *s->replica, compare_group);
@@ -154,11 +99,13 @@ static void add_entry(void *ctx, const struct wal_location *location, uint64_t l
                       const struct wal_record *w)
 {
     struct survivor *s = ctx;
-    struct survivor_replica *r = find_replica(s, w->group);
+    if (s->cannot_list) lost_records_note_logged(s, w);
+    struct survivor_replica *r = survivor_find(s, w->group);
     struct entry_value value = {0};
     struct effect first = {0};
     if (s->log_is_damaged && lsn != s->next_lsn) {
         s->after_damage_ts = UINT64_MAX;
+        s->after_damage_lsn = lsn;
         s->unknown_records += lsn - s->next_lsn;
     }
     s->next_lsn = lsn + 1;
@@ -182,6 +129,7 @@ static void add_entry(void *ctx, const struct wal_location *location, uint64_t l
                                 .location = *location,
                                 .is_data = is_data,
                                 .change = {first.op, first.slot, first.group, first.sealed}};
+    if (s->cannot_list) lost_records_note_slots(&r->log[r->count - 1], value.effects);
 }
 
 /* ---- the chain of valid entries ---- */
@@ -235,8 +183,14 @@ static size_t chain_backward(struct survivor_replica *r, size_t end)
 static const struct survivor_replica *absorbed_by(const struct survivor *s,
                                                   const struct survivor_entry *merge)
 {
-    const struct survivor_replica *right = find_replica(s, merge->change.group);
+    const struct survivor_replica *right = survivor_find(s, merge->change.group);
     return right && right->record.sealed == merge->change.sealed ? right : NULL;
+}
+
+static bool is_unknown(const struct survivor *s, uint32_t group)
+{
+    const struct survivor_replica *r = survivor_find(s, group);
+    return s->cannot_list && (!r || r->origin != RECORD_READ);
 }
 
 /* Applies Paxos's rule to the entries from log[begin] on: an entry is valid if its base is the last
@@ -248,11 +202,14 @@ static size_t chain_forward(struct survivor_replica *r, size_t begin)
     r->end_ts = r->record.commit_ts;
     for (size_t i = begin; i < r->count; i++) {
         struct survivor_entry e = r->log[i];
+        bool is_merge = e.change.op == EFFECT_MERGE;
+        bool absorbs_unknown = is_merge && is_unknown(r->survivor, e.change.group);
         bool is_valid = is_same(e.base, r->end) &&
-                        (e.change.op != EFFECT_MERGE || absorbed_by(r->survivor, &e));
+                        (!is_merge || absorbs_unknown || absorbed_by(r->survivor, &e));
         r->is_behind = !is_valid && (r->is_behind || e.base.position >= r->end.position);
         if (!is_valid) continue;
         if (!e.ts) e.ts = r->end_ts + 1; /* It precedes the first cluster map. */
+        r->absorbs_unknown |= absorbs_unknown;
         r->has_changes |= e.change.op != 0;
         r->log[end++] = e;
         r->end = e.id;
@@ -261,39 +218,21 @@ static size_t chain_forward(struct survivor_replica *r, size_t begin)
     return end;
 }
 
-/* Places the base before the longest chain that leads to the newest leader's last entry. The rows
- * may have some of its entries already. Applying those again does no harm, because effects replace
- * whole rows. */
-static void assume_base(struct survivor_replica *r)
-{
-    struct shard_record *base = &r->record;
-    for (size_t i = 0; i < r->count; i++)
-        if (r->log[i].id.origin >= base->last_valid.origin) base->last_valid = r->log[i].id;
-    for (size_t i = r->count; i-- > 0;) {
-        const struct survivor_entry *e = &r->log[i];
-        if (!is_same(e->id, base->last_valid)) continue;
-        if (e->ts) base->commit_ts = e->ts;
-        if (!e->ts || e->change.op) break;
-        base->commit_ts--;
-        base->last_valid = e->base;
-    }
-    base->applied = base->last_valid.position;
-}
-
 static void chain(struct survivor_replica *r)
 {
     size_t applied = 0;
-    uint64_t last = r->record.applied;
-    for (size_t i = 0; i < r->count; i++) last = u64_max(last, r->log[i].id.position);
+    r->last_position = r->record.applied;
+    for (size_t i = 0; i < r->count; i++)
+        r->last_position = u64_max(r->last_position, r->log[i].id.position);
     drop_overwritten(r);
-    if (r->survivor->lacks_records) assume_base(r);
+    if (r->origin == RECORD_LOST) lost_records_place_base(r);
     while (applied < r->count && r->log[applied].id.position <= r->record.applied) applied++;
     size_t first = chain_backward(r, applied);
     r->count = chain_forward(r, applied) - first;
     r->in_base = applied - first;
     if (first) memmove(r->log, r->log + first, r->count * sizeof *r->log);
     r->is_forked = fork_is_marked(r->survivor->io, r->record.group, r->record.replica);
-    r->is_behind |= r->chosen > last || r->is_forked;
+    r->is_behind |= r->chosen > r->last_position || r->is_forked;
 }
 
 /* Call it before the scan of the WAL passes any damage. */
@@ -317,7 +256,7 @@ static void judge_end(struct survivor_replica *r)
 {
     const struct survivor *s = r->survivor;
     r->is_sole = is_only_member(r);
-    bool has_last_entry = r->is_sole && !s->lacks_records && s->scan.has_end &&
+    bool has_last_entry = r->is_sole && r->origin == RECORD_READ && s->scan.has_end &&
                           (r->end_ts >= s->after_damage_ts || !s->unknown_records);
     r->is_behind |= s->log_is_damaged && !has_last_entry;
     r->idle_until_ts = r->end_ts;
@@ -331,9 +270,10 @@ static void link_children(const struct survivor_replica *parent)
     for (size_t i = 0; i < parent->in_base; i++) {
         const struct survivor_entry *e = &parent->log[i];
         struct survivor_replica *child =
-            e->change.op == EFFECT_SPLIT ? find_replica(parent->survivor, e->change.group) : NULL;
+            e->change.op == EFFECT_SPLIT ? survivor_find(parent->survivor, e->change.group) : NULL;
         if (!child || !is_same(child->start, e->id)) continue;
         child->from_ts = e->ts;
+        if (child->origin == RECORD_LOST) child->record.commit_ts = e->ts;
         child->is_whole = true;
     }
 }
@@ -368,8 +308,8 @@ static void find_unreadable(struct survivor *s, const struct shard_record *r)
 
 bool survivor_open(struct survivor *s, char *error, size_t error_size)
 {
-    if (!shard_list(s->engine, add_replica, s, error, error_size) && !list_from_map(s))
-        return false;
+    s->cannot_list = !shard_list(s->engine, add_replica, s, error, error_size);
+    if (s->cannot_list) lost_records_list(s);
     struct scan_sink sink = {.record = add_entry, .ctx = s};
     enum wal_open_result result = scan_run(&s->scan, s->io, s->keyring, &sink);
     s->log_is_damaged = result == WAL_E_CORRUPT || !s->scan.count;
@@ -380,8 +320,11 @@ bool survivor_open(struct survivor *s, char *error, size_t error_size)
         snprintf(error, error_size, "%s", s->scan.message);
         return false;
     }
+    if (s->cannot_list) lost_records_note_merges(s);
+    for (uint32_t i = 0; i < s->count; i++) chain(&s->replica[i]);
+    if (s->cannot_list) lost_records_assign_slots(s);
+    if (s->cannot_list && !s->count) return false;
     for (uint32_t i = 0; i < s->count; i++) {
-        chain(&s->replica[i]);
         judge_end(&s->replica[i]);
         if (!s->is_witness) find_unreadable(s, &s->replica[i].record);
     }
@@ -391,7 +334,7 @@ bool survivor_open(struct survivor *s, char *error, size_t error_size)
 
 void survivor_close(struct survivor *s)
 {
-    for (uint32_t i = 0; i < s->count; i++) replica_deinit(&s->replica[i]);
+    for (uint32_t i = 0; i < s->count; i++) survivor_replica_deinit(&s->replica[i]);
     mem_free(s->replica);
     scan_deinit(&s->scan);
     buf_deinit(&s->record);
@@ -422,6 +365,7 @@ bool survivor_span_of(const struct survivor_replica *r, uint16_t slot, struct su
         }
         if (e->change.op != EFFECT_MERGE || found) continue;
         const struct survivor_replica *right = absorbed_by(r->survivor, e);
+        if (!right) continue;
         found = has_slot(right, slot);
         out->from_ts = right->record.commit_ts;
     }

@@ -21,12 +21,21 @@ struct survivor_entry {
     uint64_t ts, lsn;
     struct wal_location location;
     bool is_data;
+    uint16_t slot_lo, slot_hi; /* that it touches; set only if the records cannot be listed */
     struct {
         uint8_t op; /* EFFECT_SPLIT, EFFECT_MERGE or 0; the other fields are those of the effect */
         uint16_t slot;
         uint32_t group;
         uint64_t sealed;
     } change;
+};
+
+/* What a read of a group's record has shown. An open survivor has only the first two. */
+enum survivor_origin : uint8_t {
+    RECORD_READ,
+    RECORD_LOST, /* The base is taken to precede the log (lost_records.h). */
+    RECORD_ABSENT,
+    RECORD_OBSOLETE, /* The group exists or has existed, but has no complete replica here. */
 };
 
 struct survivor_replica {
@@ -40,6 +49,7 @@ struct survivor_replica {
     uint64_t idle_until_ts;     /* the group had no entry in (end_ts, idle_until_ts] */
     uint64_t intact_ts;         /* of its newest entry before any damage in the WAL */
     uint64_t chosen;            /* the highest position that the WAL records as chosen */
+    uint64_t last_position;     /* of its base and of any entry in the WAL */
     struct paxos_id start, end; /* the entries at those timestamps, if they are known */
     struct paxos_id proposed;   /* its last own proposal in the WAL */
     /* struct paxos_config: the members of the base, and all later ones that the WAL has. */
@@ -50,6 +60,13 @@ struct survivor_replica {
     bool is_behind;         /* the directory shows that the group had entries after end_ts */
     bool is_sole;           /* the group has had no other member since the base */
     bool is_forked;         /* the group has gone on with another history (node/replica/fork.h) */
+
+    /* These stay zero if the records can be listed. */
+    enum survivor_origin origin;
+    bool has_existed;     /* the WAL has a record of the group, or its merge */
+    bool absorbs_unknown; /* the log has a merge with a group that has no readable record */
+    bool may_have_gap;    /* the log may not continue the rows */
+    bool is_unplaced;     /* the rows may be newer than the whole log, and so replace its writes */
 };
 
 struct survivor {
@@ -68,13 +85,13 @@ struct survivor {
     bool unreadable[ARCHIVE_SLOTS];
     uint32_t unreadable_count;
     bool log_is_damaged; /* a log ends at its first lost entry; scan.message describes the damage */
-    /* The replicas' records are unreadable, so their slots are those of the map, and their bases
-     * are taken to precede the whole log. Only a salvage may use such a survivor. */
-    bool lacks_records;
+    bool cannot_list;    /* A scan of the records fails, so lost_records.h finds the replicas. */
+    bool is_alone;       /* Then set if the map has no other node. */
+    bool lacks_records;  /* Some record is lost, so only a salvage may use the survivor. */
     /* The timestamps of the node's own proposals: the newest one before any damage, the first one
      * after all damage (UINT64_MAX if there is none), and the newest one. */
     uint64_t before_damage_ts, after_damage_ts, proposed_ts;
-    uint64_t next_lsn;
+    uint64_t next_lsn, after_damage_lsn;
     uint64_t unknown_records; /* lost ones, except the gaps between the proposals of one term */
     struct scan scan;
     struct buf record;
@@ -85,12 +102,6 @@ struct survivor {
  * any case. */
 bool survivor_open(struct survivor *s, char *error, size_t error_size);
 void survivor_close(struct survivor *s);
-
-/* Returns true if entries may be missing between the replica's rows and its log. */
-static inline bool survivor_may_have_gap(const struct survivor_replica *r)
-{
-    return r->survivor->lacks_records && r->survivor->log_is_damaged && !r->survivor->is_witness;
-}
 
 /* Returns true if the replica's base has all rows of the slot. */
 bool survivor_has_rows(const struct survivor_replica *r, uint16_t slot);

@@ -6,8 +6,8 @@ tool that inspects may change a file. Each refusal must name a remedy, which the
 every key that is still readable must then have its value. The same holds for collections,
 functions, indexes, tokens and users, and no remedy may lose what a command returned before it.
 
-Pairs of mishaps combine a flipped bit in any region of a file with a lost CURRENT, a bad block of
-the log, or bad records.
+Pairs of mishaps combine a flipped bit in any region of a file with a lost CURRENT or wal-end, a
+bad block of the log, a log that ends before the last flush, or bad records.
 
 The kinds come from the files that a node has written, so a new one is covered at once.
 
@@ -28,7 +28,7 @@ EPOLL = ("epoll",)
 BLOCK = 4096
 HARMS = ("missing", "empty", "cut short", "zeroed at its end", "flipped", "older")
 ENCRYPTED_KINDS = ("keys", "ring", "log", "engine/CURRENT", "engine/MANIFEST-N", "engine/ingest/MANIFEST-N", "engine/ingest/planes", "rows", "records")
-SECOND_MISHAPS = ("no CURRENT", "bad log block", "bad records")
+SECOND_MISHAPS = ("no CURRENT", "bad log block", "bad records", "lost log end", "no wal-end")
 
 LIBRARY = "#!lua name=l\nredis.register_function{function_name='f',callback=function() return 1 end,flags={'no-writes'}}"
 STREAM = """redis.call('xadd', KEYS[1], '1-1', 'f', 'v') redis.call('xgroup', 'create', KEYS[1], 'g', 0)
@@ -88,6 +88,8 @@ class Subject:
         self.do("SETRANGE", "changing text", 0, value("large text")), self.do("RPUSH", "changing list", *[b"element" * 30] * 100)
         self.erase()
         self.erased_files = {p.name for p in self.dir.glob("engine/*.sst")}
+        self.do("SET", "flushed:1", "overwritten"), self.do("DEL", "flushed:0"), self.write("early", 1)
+        self.early_end = self.log_bytes()
         self.do("DEL", "deleted"), self.write("flushed", 30), self.flush("large")
         self.flushed_end = self.log_bytes()
         self.node.kill()
@@ -366,6 +368,11 @@ def flip_at(path, at):
     path.write_bytes(data)
 
 
+def zero_from(path, at):
+    data = path.read_bytes()
+    path.write_bytes(data[:at // BLOCK * BLOCK].ljust(len(data), b"\0"))
+
+
 def places(s, rng):
     """Yields (kind, name, offset). The filter, index, properties and footer are at the end of an SST."""
     for kind, names in s.kinds.items():
@@ -383,6 +390,11 @@ def add_mishap(s, mishap, spared):
     if mishap == "bad records":
         for name in set(s.kinds["records"]) - {spared}:
             flip_at(s.dir / name, 8)
+    if mishap == "no wal-end":
+        (s.dir / "wal-end").unlink()
+    if mishap == "lost log end":
+        zero_from(max(s.dir.glob("log-*"), key=used_bytes), s.early_end + BLOCK)
+        return set(s.log_end) | set(s.past)
     if mishap != "bad log block":
         return set()
     for before in (100, 400):  # The last bytes may belong to a record without a write.
@@ -410,8 +422,10 @@ def check_pair(s, place, mishap):
     expect(allowed <= s.may_lose(kind, s.dir / name, range(at, at + 1)), "the bit alone has cost", sorted(allowed))
     s.reset(), flip_at(s.dir / name, at)
     allowed |= add_mishap(s, mishap, name)
-    if kind == "log" and mishap == "bad records":
+    if (kind, mishap) in (("log", "bad records"), ("wal-end", "bad records"), ("records", "no wal-end")):
         allowed |= set(s.log_end) | set(s.past)
+    if (kind, mishap) == ("rows", "lost log end"):
+        allowed |= s.may_lose(kind, s.dir / name, range(at, at + 1))
     expect((lost := obtain(s, s.dir / name)) <= allowed, len(lost - allowed), "readable keys are lost:", sorted(lost - allowed))
 
 
@@ -454,6 +468,56 @@ def a_salvage_without_records_and_with_a_gap_in_the_log_mixes_no_value(env):
     expect("EARLIER WRITES" in said and 'the latest writes to the key "changing text"' in said, said)
     s.serve()
     expect(set(s.served()) <= allowed and s.do("GET", "changing text") == value("large text"))
+
+
+@scenario(limit=180, backends=EPOLL, real_timers=True)
+def a_log_that_may_end_before_the_rows_replaces_none_of_them(env):
+    s = Subject(env)
+    for mishaps in (["lost log end"], ["lost log end", "no wal-end"]):
+        s.reset()
+        allowed = set().union(*(add_mishap(s, m, None) for m in ("bad records", *mishaps)))
+        said = s.recover("--yes", "--salvage").stdout
+        s.serve()
+        expect((lost := set(s.served())) <= allowed, mishaps, sorted(lost - allowed))
+        expect("ONLY ADDS KEYS" in said, said)
+
+
+@scenario(limit=120, backends=EPOLL, real_timers=True)
+def damage_to_superseded_records_needs_no_salvage(env):
+    s = Subject(env)
+    expect(len(s.kinds["records"]) > 1, s.kinds)
+    add_mishap(s, "bad records", s.kinds["records"][-1])
+    expect("`synod recover" in s.start() and (done := s.recover("--yes")).returncode == 0, done)
+    s.serve()
+    expect(not s.served())
+
+
+@scenario(limit=240, backends=EPOLL, real_timers=True)
+def a_salvage_without_records_follows_the_log_through_splits_and_merges(env):
+    """A kill right after the change mostly precedes its flush. The map may be older than both."""
+    s = Subject(env, groups=3)
+    for change, waits in itertools.product(("SPLIT", "MERGE"), (False, True)):
+        s.reset(), s.serve()
+        old_map, keys = (s.dir / "ring").read_bytes(), [f"{change}:{i}" for i in range(120)]
+        slots = lambda: s.node.status()["groups"][1]["slots"]
+        before = slots()
+        for key in keys:
+            s.do("SET", key, "before")
+        until(30, "the change is accepted", lambda: not isinstance(s.node.do("SYNOD", "GROUP", change, 1), Err))
+        until(30, "the slots change", lambda: slots() != before, pause=0)
+        for key in keys[:60 * waits]:
+            s.do("SET", key, "after")
+        s.node.kill()
+        for path in s.dir.glob("engine/*.sst"):
+            if b"\xff\xff\xffa" in path.read_bytes():
+                flip_at(path, 8)
+        if waits:
+            (s.dir / "ring").write_bytes(old_map)
+        expect("records of the replicas" in s.recover("--yes").stderr)
+        expect((done := s.recover("--yes", "--salvage")).returncode == 0 and not re.search("the start|STILL WHOLE", done.stdout), done)
+        s.serve()
+        wrong = [key for i, key in enumerate(keys) if s.do("GET", key) != (b"after" if i < 60 * waits else b"before")]
+        expect(not wrong and not s.served(), change, waits, wrong, done.stdout)
 
 
 @scenario(limit=120, backends=EPOLL, real_timers=True)

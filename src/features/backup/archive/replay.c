@@ -576,6 +576,18 @@ bool replay_add_row(struct replay *r, const char *name, struct bytes key, struct
     return !has_failed(r) && flush_if_full(r);
 }
 
+bool replay_end_entries(struct replay *r, uint16_t slot_lo, uint16_t slot_hi)
+{
+    size_t count;
+    struct replay_txn **txn = replay_txns_decide(&r->txns, &count);
+    for (size_t i = 0; i < count; i++) {
+        uint16_t slot = be16_get(txn[i]->key.data);
+        if (slot_lo <= slot && slot < slot_hi) replay_txns_del(&r->txns, txn[i]->key);
+    }
+    mem_free(txn);
+    return flush(r);
+}
+
 bool replay_add_entry(struct replay *r, const char *name, const struct plan_cut *cuts, size_t count,
                       uint64_t ts, struct bytes value)
 {

@@ -47,6 +47,9 @@ bool replay_add_rows(struct replay *r, const char *name, struct engine *from, ui
 /* Adds one row of such a replica. It takes effect in order with the entries. */
 bool replay_add_row(struct replay *r, const char *name, struct bytes key, struct bytes value,
                     int64_t now_ms);
+/* Stores the entries so far, and forgets their open transactions in the slots [slot_lo, slot_hi),
+ * so that none of them affects the rows that are added next. */
+bool replay_end_entries(struct replay *r, uint16_t slot_lo, uint16_t slot_hi);
 /* Applies a DATA entry with the timestamp `ts` to those cuts that include it. They ascend by slot.
  */
 bool replay_add_entry(struct replay *r, const char *name, const struct plan_cut *cuts, size_t count,
