@@ -185,6 +185,16 @@ TEST(an_edit_applies_through_a_node_that_has_missed_acl_load, CI)
     }
 }
 
+TEST(an_edit_disables_and_removes_users_although_an_earlier_save_had_done_so)
+{
+    start(false, "user bob on >p1\nuser eve on >p1");
+    call(0, "ACL SETUSER bob off"), call(0, "ACL DELUSER eve"), call(0, "ACL SAVE");
+    call(0, "ACL SETUSER bob on"), call(0, "ACL SETUSER eve on >p2");
+    edit_all("user bob off >p1", 0);
+    expect_user("bob", "off >p1"), expect_user("eve", nullptr);
+    cluster_deinit(&c);
+}
+
 TEST(a_loaded_file_undoes_no_later_command)
 {
     FOR_HOSTS_AND_LANES("")
@@ -311,6 +321,7 @@ struct model_user {
 struct model {
     struct prng random;
     struct model_user line[USERS], user[USERS];
+    struct model_user seen[NODES][USERS]; /* the lines that each node has last read or saved */
     uint64_t retired[USERS];
     uint32_t next_password;
 };
@@ -376,6 +387,17 @@ static void run_command(struct model *m)
     call(pick(m, NODES), string_of(&line));
 }
 
+/* A node that reads a removal or an `off` for the first time applies it. */
+static void note_read(struct model *m, uint32_t node)
+{
+    for (uint32_t i = 0; i < USERS; i++) {
+        const struct model_user *seen = &m->seen[node][i], *line = &m->line[i];
+        if (seen->exists && !line->exists) m->user[i].exists = false;
+        if (seen->exists && seen->on && line->exists && !line->on) m->user[i].on = false;
+        m->seen[node][i] = *line;
+    }
+}
+
 /* Some nodes crash once more, before or after they have sent their edit. */
 static void restart_in_any_order(struct model *m)
 {
@@ -385,7 +407,7 @@ static void restart_in_any_order(struct model *m)
             cluster_kill(&c, node), cluster_start(&c, node);
             cluster_run(&c, pick(m, 200));
         }
-        restart(node);
+        restart(node), note_read(m, node);
     }
 }
 
@@ -396,12 +418,12 @@ static void run_step(struct model *m)
         edit_files(m), restart_in_any_order(m);
     } else if (kind < 4) {
         edit_files(m), call(node, "ACL LOAD");
-        memcpy(m->user, m->line, sizeof m->user);
+        memcpy(m->user, m->line, sizeof m->user), note_read(m, node);
     } else if (kind == 4) {
         save_to_all(node);
-        memcpy(m->line, m->user, sizeof m->user);
+        memcpy(m->line, m->user, sizeof m->user), note_read(m, node);
     } else if (kind == 5) {
-        restart(node);
+        restart(node), note_read(m, node);
     } else {
         run_command(m);
     }

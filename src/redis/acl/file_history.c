@@ -354,11 +354,18 @@ static bool is_former(const struct line_edit *l, enum part part)
     return digests_have(&l->entry->former, digest_of(l->after, part));
 }
 
+static bool ends_logins(const struct line_edit *l, enum part part)
+{
+    if (part == PART_LINE) return !l->after;
+    return part == PART_STATE && l->before && l->after && !l->after->on;
+}
+
 static bool is_new(const struct line_edit *l, enum part part)
 {
     const struct entry *e = l->entry;
     uint64_t digest = digest_of(l->after, part);
-    if (e->current[part] == digest || digest_of(l->before, part) == digest) return false;
+    if (digest_of(l->before, part) == digest) return false;
+    if (e->current[part] == digest) return ends_logins(l, part);
     if (l->lacks_history)
         return l->before && digest_of(l->user, part) == digest_of(l->before, part);
     return !is_former(l, part) || (was_current(l, part) && l->version >= e->since[part]);

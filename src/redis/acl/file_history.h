@@ -4,7 +4,8 @@
  * each, the history has a digest of the *current* value, which a file has supplied last, and those
  * of some *former* values. Commands do not change the current value. A part that an edit changes
  *
- * - does nothing if its value is current, because another node has applied it;
+ * - does nothing if its value is current, because another node has applied it. A removal and `off`
+ *   apply again, because the edit may be later than a command that has undone them;
  * - replaces that part of the user if its value is not a former one, or if the node has had the
  *   current value in its file since it became current;
  * - is outdated otherwise, and does nothing.
