@@ -610,13 +610,14 @@ TEST(the_majority_keeps_its_replicas_although_the_lost_history_has_moved_one, CI
 
 TEST(a_voter_that_has_dropped_its_replica_in_the_lost_history_is_replaced, CI)
 {
-    for (uint32_t round = 0; round < 2; round++) {
+    for (uint32_t round = 0; round < 8; round++) {
         struct cluster c;
-        lose_change(&c, "SYNOD GROUP MOVE 0 2 4", round ? LAGS : FORGETS, 5);
+        lose_change(&c, "SYNOD GROUP MOVE 0 2 4", round & 1 ? LAGS : FORGETS, 5);
         cluster_start(&c, HOLDS);
-        cluster_run(&c, 3000);
+        cluster_run(&c, round / 2 * 3000); /* its new replica may get the id that SPARE has */
         cluster_start(&c, SPARE);
         cluster_run(&c, 15'000);
+        assert_true(group_is_forked(replica_on(&c, SPARE)));
         assert_int_equal(replica_on(&c, SPARE)->shard->keys, 3 + ORDERS);
         cluster_kill(&c, FORGETS);
         cluster_run(&c, 2000);

@@ -379,6 +379,23 @@ static bool is_from_lost_member(const struct group *g, const struct paxos_messag
     return true;
 }
 
+/* One history gives a replica id to one node, so the sender has another history. Paxos notifies
+ * non-members of that (P23), but would take this one for the member. */
+static void notify_namesake(struct group *g, const struct paxos_message *m, uint16_t from)
+{
+    bool is_member = group_replica_on(g, group_node_of(g, m->from)) == m->from;
+    if (!is_member || !m->turn.origin || m->type == PAXOS_NACK || g->broken || !paxos_leader(g->px))
+        return;
+    peer_put_paxos(g->node, from, g->id,
+                   &(struct paxos_message){.type = PAXOS_NACK,
+                                           .flags = PAXOS_F_FOREIGN,
+                                           .from = g->replica,
+                                           .to = m->from,
+                                           .ballot = m->ballot,
+                                           .promised = paxos_promised(g->px),
+                                           .config = g->config_id.position});
+}
+
 void group_message(struct group *g, struct bytes payload, struct shared_buf *parent_buf,
                    uint16_t from)
 {
@@ -400,7 +417,7 @@ void group_message(struct group *g, struct bytes payload, struct shared_buf *par
     if (!group_node_of(g, m.from)) group_note_non_member(g, m.from, from);
     if (group_node_of(g, m.from) != from) {
         n->stats.bad_frames++;
-        return;
+        return notify_namesake(g, &m, from);
     }
     if ((m.type == PAXOS_PREVOTE || m.type == PAXOS_PREPARE) && attachments_lost_ballot(g))
         return group_notify_checker(g, NODE_REPLICA_ABSTAINED);
