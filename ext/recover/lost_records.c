@@ -196,6 +196,8 @@ void lost_records_place_base(struct survivor_replica *r)
         base->last_valid = e->base;
     }
     base->applied = base->last_valid.position;
+    /* A voter also accepts entries while it lacks earlier ones, or is installing a snapshot. */
+    r->may_have_gap |= !s->is_alone && r->chosen < base->applied;
     r->is_unplaced &= !s->is_witness;
     r->may_have_gap = (r->may_have_gap || (r->is_unplaced && last)) && !s->is_witness;
 }

@@ -213,15 +213,63 @@ static const char *time_of(uint64_t ts, char out[DATE_SIZE])
     return commit_ts_ms(ts) ? date_format(commit_ts_ms(ts), DATE_EXACT, out) : "the start";
 }
 
-/* Returns a replica whose keys of the part may be newer than the backup which replaces them. */
-static const struct survivor_replica *left_out_of(const struct recovery_plan *plan,
-                                                  const struct recovery_part *p)
+/* Returns the first slot in which the survivor may have writes that the plan lacks, or -1. A plan
+ * with a cut reports its later entries by itself. */
+static int first_left_out(const struct recovery_plan *plan, const struct survivor *s)
 {
-    if (!plan->input.salvages || !p->uses_backup || p->log) return nullptr;
-    for (uint16_t slot = p->slot_lo; slot < p->slot_hi; slot++) {
-        const struct survivor_replica *r = remnant_source(plan, slot);
-        if (r && (r->end_ts > p->to_ts || r->origin == RECORD_LOST)) return r;
+    if (plan->cut_ts != RECOVERY_NO_CUT) return -1;
+    for (const struct survivor_replica *r = s->replica; r && r < s->replica + s->count; r++)
+        for (uint16_t slot = r->record.slot_lo; slot < r->record.slot_hi; slot++)
+            if (recovery_part_is_empty(recovery_part_at(plan, slot))
+                    ? remnant_leaves_out(plan, slot, r)
+                    : recovery_leaves_out(plan, slot, r))
+                return slot;
+    return -1;
+}
+
+static bool leaves_out_backup(const struct recovery_plan *plan)
+{
+    for (const struct recovery_part *p = plan->part; p < plan->part + plan->part_count; p++)
+        if (plan->input.catalog && p->base && p->base->may_have_gap) return true;
+    return false;
+}
+
+static bool leaves_out_source(const struct recovery_plan *plan)
+{
+    for (size_t i = 0; i < plan->input.survivor_count; i++)
+        if (first_left_out(plan, plan->input.survivors[i]) >= 0) return true;
+    return leaves_out_backup(plan);
+}
+
+static void print_left_out(const struct recovery_plan *plan)
+{
+    for (size_t i = 0; i < plan->input.survivor_count; i++) {
+        const struct survivor *s = plan->input.survivors[i];
+        int slot = first_left_out(plan, s);
+        if (slot >= 0)
+            printf("LEFT OUT: %s may have writes that this plan lacks, first in slot %d.\nKeep its "
+                   "files, because `synod recover --apart` can read their whole keys.\n",
+                   s->name, slot);
     }
+    if (leaves_out_backup(plan))
+        puts("LEFT OUT: the backup is older than the damaged files, but may have keys that they "
+             "lack.\nKeep it, because `synod restore` can read it.");
+}
+
+static const struct survivor_replica *rows_of(const struct recovery_plan *plan,
+                                              const struct recovery_part *p, uint16_t slot)
+{
+    return recovery_part_is_empty(p) ? remnant_rows(plan, slot) : p->base;
+}
+
+/* Returns a survivor with peers whose rows the plan uses without their record. */
+static const struct survivor *find_unproved_rows(const struct recovery_plan *plan)
+{
+    for (const struct recovery_part *p = plan->part; p < plan->part + plan->part_count; p++)
+        for (uint16_t slot = p->slot_lo; slot < p->slot_hi; slot++) {
+            const struct survivor_replica *r = rows_of(plan, p, slot);
+            if (r && r->origin == RECORD_LOST && !r->survivor->is_alone) return r->survivor;
+        }
     return nullptr;
 }
 
@@ -231,8 +279,7 @@ static const struct survivor *find_gap(const struct recovery_plan *plan, bool is
 {
     for (const struct recovery_part *p = plan->part; p < plan->part + plan->part_count; p++)
         for (uint16_t slot = p->slot_lo; slot < p->slot_hi; slot++) {
-            const struct survivor_replica *r =
-                recovery_part_is_empty(p) ? remnant_rows(plan, slot) : p->base;
+            const struct survivor_replica *r = rows_of(plan, p, slot);
             if (r && r->may_have_gap && (r->is_unplaced || !is_unplaced)) return r->survivor;
         }
     return nullptr;
@@ -252,6 +299,8 @@ static void print_part(const struct recovery_plan *plan, const struct recovery_p
     bool has_time = !p->base || (commit_ts_ms(p->to_ts) && !p->base->is_unplaced);
     printf("  %-12s %-25s %s", slots, has_time ? time_of(p->to_ts, time) : "its last stored write",
            p->base ? p->base->survivor->name : "the backup");
+    if (p->lead.log && p->lead.log != p->base)
+        printf(", the log in %s", p->lead.log->survivor->name);
     if (p->log && p->log != p->base) printf(", and the log in %s", p->log->survivor->name);
     putchar('\n');
 }
@@ -276,13 +325,6 @@ static void print_rows_at_risk(const struct recovery_plan *plan)
     bool has_empty_part = false;
     for (size_t i = 0; i < plan->part_count; i++)
         has_empty_part |= recovery_part_is_empty(&plan->part[i]);
-    for (const struct recovery_part *p = plan->part; p < plan->part + plan->part_count; p++) {
-        const struct survivor_replica *newer = left_out_of(plan, p);
-        if (newer)
-            printf("Also lost: the writes after the backup to the damaged slots %u-%u.\nKeep the "
-                   "old files of %s, because `synod recover --apart` can read their whole keys.\n",
-                   p->slot_lo, p->slot_hi - 1u, newer->survivor->name);
-    }
     const struct survivor *gap = find_gap(plan, false), *unplaced = find_gap(plan, true);
     if (gap)
         printf("Also lost: EARLIER WRITES, although later ones are kept, because %s has lost its "
@@ -293,6 +335,11 @@ static void print_rows_at_risk(const struct recovery_plan *plan)
         printf("The log in %s may be older than the stored keys, so it ONLY ADDS KEYS.\nIts other "
                "changes are lost unless they were stored, and deleted keys may return.\n",
                unplaced->name);
+    const struct survivor *unproved = find_unproved_rows(plan);
+    if (unproved)
+        printf("Only the lost records show whether %s was catching up or being repaired.\nIf it "
+               "was, its KEYS MAY BE MISSING OR OLD, so add an intact survivor if there is one.\n",
+               unproved->name);
     if (has_empty_part)
         puts("Incomplete slots may lose idempotency tokens, so a resent write may be applied "
              "twice.");
@@ -308,7 +355,9 @@ static void print_loss(const struct recover *r)
     bool has_damage = false;
     for (size_t i = 0; i < r->survey.count; i++)
         has_damage |= r->survey.survivors[i]->may_have_forgotten;
-    if (plan->cut_ts == RECOVERY_NO_CUT)
+    if (leaves_out_source(plan))
+        puts("\nLost: any later writes."), print_left_out(plan);
+    else if (plan->cut_ts == RECOVERY_NO_CUT)
         printf("\nLost: any later writes, which only %s had.\n",
                has_damage ? "damaged files or lost nodes" : "the lost nodes");
     else
@@ -361,6 +410,25 @@ static int check_one_time(const struct recover *r)
         plan->limit_slot, earlier, time_of(plan->mixed_ts, newest));
 }
 
+static int check_conflict(const struct recover *r)
+{
+    const struct survivor_replica *newer = r->plan.conflict.newer;
+    const struct recovery_part *p = r->plan.conflict.part;
+    char time[DATE_SIZE];
+    if (!newer || r->accept_damage) return EXIT_DONE;
+    const char *sound = p->base ? p->base->survivor->name : "the backup";
+    return cli_fail(
+        "cannot join the later writes in '%s', which has lost its records, to the state of slots "
+        "%u-%u in %s; nothing was changed. Add the directories of other survivors, or choose:\n"
+        "  To use %s, and lose the writes after %s, add --accept-damage.\n"
+        "  To use '%s', which may lack earlier writes, %s.",
+        newer->survivor->name, p->slot_lo, p->slot_hi - 1u, sound, sound, time_of(p->to_ts, time),
+        newer->survivor->name,
+        p->base ? "leave the other directory out, after `synod recover --set-aside` if it is this "
+                  "host's"
+                : "add --without-backup");
+}
+
 static int print_plan(const struct recover *r)
 {
     const struct recovery_plan *plan = &r->plan;
@@ -375,7 +443,7 @@ static int print_plan(const struct recover *r)
         puts("The backup has writes that these disks have lost, so they were set back or are "
              "copies.");
     fflush(stdout);
-    if (check_one_time(r) != EXIT_DONE) return EXIT_FAILED;
+    if (check_one_time(r) != EXIT_DONE || check_conflict(r) != EXIT_DONE) return EXIT_FAILED;
     if (!plan->is_possible)
         return cli_fail("cannot prove any state consistent, because %s; nothing was changed. Add "
                         "the directories of other survivors, or use --salvage to keep the newest "
@@ -600,9 +668,15 @@ static int note_loss(const struct recover *r)
     if (plan->cut_ts != RECOVERY_NO_CUT) first_ts = last_ts = plan->cut_ts;
     buf_printf(&line, "this node recovers itself from damaged files, and loses ");
     size_t start = line.size;
+    /* The status shows only the start of a long note. */
+    if (find_gap(plan, true))
+        buf_printf(&line, "overwrites and deletions (deleted keys may return), ");
+    else if (find_gap(plan, false))
+        buf_printf(&line, "some writes before the damage in its log, ");
+    else if (leaves_out_source(plan))
+        buf_printf(&line, "any writes that only its old files have, ");
     if (recovery_part_is_empty(plan->part))
         buf_printf(&line, "any unreadable functions and search indexes, ");
-    if (find_gap(plan, false)) buf_printf(&line, "some writes before the damage in its log, ");
     if (empty_slots)
         buf_printf(&line, "the unreadable keys and tokens of %u slots, and ", empty_slots);
     buf_printf(&line, "all writes after %s", time_of(last_ts, time));
@@ -793,7 +867,8 @@ static int cmd_recover(int argc, char **argv)
                  "that preceded those of other groups. --mix-times=no gives up the later writes "
                  "instead. Default: no, if a backup limits that loss to 10 s; otherwise refuse."},
         {"accept-damage", OPTION_FLAG, &r.accept_damage,
-         .help = "Use what is left of a DIR that is incomplete or damaged."},
+         .help = "Use what is left of a DIR that is incomplete or damaged, even if its later "
+                 "writes cannot be joined to an older source."},
         {"without-backup", OPTION_FLAG, &r.without_backup, .help = "Use only the directories."},
         {"backup-id", OPTION_TEXT, &r.backup_id, .value = "ID",
          .help = "The backup to use. Default: the one that the survivors have recorded."},
@@ -838,6 +913,7 @@ static int recover_unattended(const struct server_options *options, log_line_fn 
 {
     struct recover r = {.yes = true,
                         .salvage = options->auto_recover == AUTO_RECOVER_SALVAGE,
+                        .accept_damage = true,
                         .log = log,
                         .node = *options};
     int status = become_owner(options);

@@ -14,6 +14,15 @@ struct choice {
     struct survivor_span span;
 };
 
+/* How well a base is known. */
+enum trust : uint8_t {
+    TRUST_NONE,
+    TRUST_UNPLACED, /* These three have lost their record (lost_records.h). */
+    TRUST_GAP,
+    TRUST_PLACED,
+    TRUST_EXACT, /* It has a record, or is the backup. */
+};
+
 struct planner {
     const struct recovery_input *in;
     struct recovery_plan *plan;
@@ -36,6 +45,11 @@ static bool ends_later(const struct survivor_replica *a, const struct survivor_r
                                           : a->end.position > b->end.position;
 }
 
+static bool is_same_history(const struct survivor_replica *a, const struct survivor_replica *b)
+{
+    return a->record.group == b->record.group && a->is_forked == b->is_forked;
+}
+
 static bool is_newer(const struct choice *a, const struct choice *b)
 {
     if (!b->log) return true;
@@ -50,29 +64,84 @@ static bool log_continues(const struct choice *c, uint64_t ts)
            (ts > c->span.from_ts && ts <= c->span.to_ts && survivor_continues(c->log, ts));
 }
 
-static bool base_suits(const struct survivor_replica *base, const struct choice *c, uint16_t slot,
-                       uint64_t cut_ts)
+/* Returns the longest log of the group that has the entry which precedes the chosen log. */
+static struct choice find_lead(const struct planner *p, const struct choice *c, uint16_t slot)
 {
-    uint64_t ts = base->record.commit_ts;
-    return survivor_has_rows(base, slot) && ts <= cut_ts && log_continues(c, ts) &&
-           (ts || base == c->log || !base->record.applied);
+    struct choice best = {};
+    if (!p->in->salvages || c->span.from_ts != c->log->from_ts || c->log->merged_ts) return best;
+    for (size_t i = 0; i < p->replica_count; i++) {
+        struct choice lead = {p->replica[i]};
+        if (!is_same_history(lead.log, c->log) || lead.log->merged_ts) continue;
+        uint64_t ts = survivor_ts_of(lead.log, c->log->start);
+        if (!ts || !survivor_span_of(lead.log, slot, &lead.span) || ts < lead.span.from_ts ||
+            ts > lead.span.to_ts)
+            continue;
+        lead.span.to_ts = ts;
+        if (lead.span.from_ts < (best.log ? best.span.from_ts : c->span.from_ts)) best = lead;
+    }
+    return best;
 }
 
-/* Finds a base from which the chosen log leads to the cut. A replica is faster than the backup. */
+/* Rows without a record may be at any entry of their own log, so the logs must span all of it. They
+ * are applied from their start, which may close a gap. */
+static bool join_lost_base(const struct choice *c, const struct choice *lead,
+                           struct recovery_part *out)
+{
+    const struct survivor_replica *base = out->base;
+    if (base == c->log && !base->survivor->log_is_damaged) return true;
+    const struct choice *first = lead->log ? lead : c;
+    out->from_ts = c->span.from_ts;
+    out->lead = (struct recovery_run){lead->log, lead->span.from_ts, lead->span.to_ts};
+    return base == c->log ||
+           (is_same_history(base, c->log) && !ends_later(base, c->log) && !c->log->merged_ts &&
+            c->span.to_ts == c->log->end_ts && first->span.from_ts == first->log->from_ts &&
+            first->log->start.position <= base->record.applied);
+}
+
+/* Returns true if the logs continue the rows of out->base. Sets where they begin. */
+static bool join_base(const struct choice *c, const struct choice *lead, struct recovery_part *out)
+{
+    const struct survivor_replica *base = out->base;
+    uint64_t ts = out->from_ts = base->record.commit_ts;
+    if (base->origin == RECORD_LOST) return join_lost_base(c, lead, out);
+    if (base != c->log && (ts < c->log->merged_ts || (!ts && base->record.applied))) return false;
+    if (log_continues(c, ts)) return true;
+    if (!lead->log || !log_continues(lead, ts)) return false;
+    out->from_ts = c->span.from_ts;
+    out->lead = (struct recovery_run){lead->log, ts, lead->span.to_ts};
+    return true;
+}
+
+static enum trust trust_in(const struct recovery_part *p)
+{
+    if (!p->base) return p->uses_backup ? TRUST_EXACT : TRUST_NONE;
+    if (p->base->origin == RECORD_READ) return TRUST_EXACT;
+    return p->base->is_unplaced ? TRUST_UNPLACED : p->base->may_have_gap ? TRUST_GAP : TRUST_PLACED;
+}
+
+/* Finds the most trusted base from which the chosen log leads to the cut. Among equals it prefers
+ * the log's own replica, and any replica is faster than the backup. */
 static bool find_base(const struct planner *p, const struct choice *c, uint16_t slot,
                       uint64_t cut_ts, struct recovery_part *out)
 {
-    const struct survivor_replica *base = base_suits(c->log, c, slot, cut_ts) ? c->log : NULL;
-    for (size_t i = 0; (!base || base->origin == RECORD_LOST) && i < p->replica_count; i++)
-        if ((!base || p->replica[i]->origin == RECORD_READ) &&
-            base_suits(p->replica[i], c, slot, cut_ts))
-            base = p->replica[i];
-    *out = (struct recovery_part){.uses_backup = !base,
-                                  .base = base,
-                                  .log = c->log,
-                                  .from_ts = base ? base->record.commit_ts : p->backup_ts,
-                                  .to_ts = c->span.to_ts < cut_ts ? c->span.to_ts : cut_ts};
-    return base || (p->backup_ts && c->span.from_ts <= p->backup_ts);
+    const struct recovery_part bare = {.log = c->log, .to_ts = u64_min(c->span.to_ts, cut_ts)};
+    struct choice lead = find_lead(p, c, slot);
+    *out = bare;
+    for (size_t i = 0; i <= p->replica_count && trust_in(out) != TRUST_EXACT; i++) {
+        struct recovery_part part = bare;
+        part.base = i ? p->replica[i - 1] : c->log;
+        uint64_t ts = part.base->record.commit_ts;
+        if (survivor_has_rows(part.base, slot) && ts <= cut_ts && trust_in(&part) > trust_in(out) &&
+            join_base(c, &lead, &part))
+            *out = part;
+    }
+    if (trust_in(out) != TRUST_EXACT && p->backup_ts &&
+        u64_max(c->span.from_ts, c->log->merged_ts) <= p->backup_ts) {
+        *out = bare;
+        out->uses_backup = true;
+        out->from_ts = p->backup_ts;
+    }
+    return !recovery_part_is_empty(out);
 }
 
 /* Returns false if the log adds nothing to the restore point, or lacks an archived entry although
@@ -88,15 +157,38 @@ static bool compare_with_backup(const struct planner *p, uint16_t slot, struct c
            archived.shipped_ts > c->span.to_ts || log_continues(c, archived.shipped_ts);
 }
 
+/* Returns true if a part without a record has all writes up to `ts`. A replica with peers may have
+ * been installing a snapshot, which only its record shows. */
+static bool is_proved_up_to(const struct recovery_part *p, uint64_t ts)
+{
+    return p->base->survivor->is_alone &&
+           (trust_in(p) == TRUST_PLACED ? p->to_ts > ts : p->base->flushed_ts >= ts);
+}
+
+/* Takes the newest log of each degree of trust, and then the most trusted one that no other is
+ * proved to surpass. */
 static void choose_log(struct planner *p, uint16_t slot)
 {
-    struct choice *best = &p->choice[slot], newest = {0};
-    struct recovery_part unused;
+    struct choice *best = &p->choice[slot], newest = {0}, by_trust[TRUST_EXACT + 1] = {};
+    struct recovery_part part, parts[TRUST_EXACT + 1];
     for (size_t i = 0; i < p->replica_count; i++) {
         struct choice c = {p->replica[i]};
         if (!survivor_span_of(c.log, slot, &c.span) || !compare_with_backup(p, slot, &c)) continue;
         if (is_newer(&c, &newest)) newest = c;
-        if (is_newer(&c, best) && find_base(p, &c, slot, RECOVERY_NO_CUT, &unused)) *best = c;
+        if (!is_newer(&c, &by_trust[TRUST_EXACT]) ||
+            !find_base(p, &c, slot, RECOVERY_NO_CUT, &part))
+            continue;
+        enum trust trust = trust_in(&part);
+        if (is_newer(&c, &by_trust[trust])) by_trust[trust] = c, parts[trust] = part;
+    }
+    for (enum trust trust = TRUST_EXACT; trust > TRUST_NONE; trust--) {
+        const struct choice *c = &by_trust[trust];
+        uint64_t has_ts = best->log ? best->span.to_ts : p->backup_ts;
+        if (!c->log || !is_newer(c, best)) continue;
+        if (trust == TRUST_EXACT || (!best->log && !has_ts) ||
+            (best->log && best->log->is_forked && !c->log->is_forked) ||
+            is_proved_up_to(&parts[trust], has_ts))
+            *best = *c;
     }
     if (!best->log) return;
     best->span.is_behind |= is_newer(&newest, best) ||
@@ -228,7 +320,8 @@ static bool find_cut(struct planner *p, char *error, size_t error_size)
 static bool have_same_sources(const struct recovery_part *a, const struct recovery_part *b)
 {
     return a->uses_backup == b->uses_backup && a->base == b->base && a->log == b->log &&
-           a->from_ts == b->from_ts && a->to_ts == b->to_ts;
+           a->from_ts == b->from_ts && a->to_ts == b->to_ts && a->lead.log == b->lead.log &&
+           a->lead.from_ts == b->lead.from_ts;
 }
 
 /* Returns false if some slot has no base for the cut. */
@@ -250,6 +343,64 @@ static bool divide(struct planner *p)
     }
     return true;
 }
+
+const struct recovery_part *recovery_part_at(const struct recovery_plan *plan, uint16_t slot)
+{
+    size_t lo = 0, hi = plan->part_count - 1;
+    while (lo < hi) {
+        size_t middle = (lo + hi) / 2;
+        if (plan->part[middle].slot_hi <= slot)
+            lo = middle + 1;
+        else
+            hi = middle;
+    }
+    return &plan->part[lo];
+}
+
+/* ---- the sources that are left out ---- */
+
+/* A snapshot takes a replica beyond the end of its log. */
+static bool has_later_entry(const struct recovery_part *p, uint16_t slot,
+                            const struct survivor_replica *r)
+{
+    struct choice own = {r}, used = {p->log, {.to_ts = p->to_ts}};
+    if (!survivor_span_of(r, slot, &own.span)) return false;
+    if (!p->log) return own.span.to_ts > p->to_ts;
+    return is_newer(&own, &used) ||
+           (r->is_unplaced && is_same_history(r, p->log) && r->chosen > p->log->last_position);
+}
+
+bool recovery_leaves_out(const struct recovery_plan *plan, uint16_t slot,
+                         const struct survivor_replica *r)
+{
+    struct survivor_span span;
+    if (!survivor_span_of(r, slot, &span)) return false;
+    const struct recovery_part *p = recovery_part_at(plan, slot);
+    if (r == p->base) return false;
+    if (has_later_entry(p, slot, r)) return true;
+    if (r->is_unplaced || (p->base && p->base->is_unplaced)) return true;
+    bool is_used = r->survivor->is_witness && (r == p->log || r == p->lead.log);
+    return p->base && p->base->may_have_gap && !is_used;
+}
+
+static void find_conflict(struct planner *p)
+{
+    struct recovery_plan *plan = p->plan;
+    for (size_t i = 0; i < p->replica_count; i++) {
+        const struct survivor_replica *r = p->replica[i];
+        if (r->origin != RECORD_LOST || r->is_forked) continue;
+        for (uint16_t slot = r->record.slot_lo; slot < r->record.slot_hi; slot++) {
+            const struct recovery_part *part = recovery_part_at(plan, slot);
+            if (!survivor_has_rows(r, slot) || r == part->base || !has_later_entry(part, slot, r))
+                continue;
+            plan->conflict.newer = r;
+            plan->conflict.part = part;
+            return;
+        }
+    }
+}
+
+/* ---- the plan ---- */
 
 /* Returns false if the part with slot 0 ends before the first cluster map. A failed read is left to
  * the replay. */
@@ -358,6 +509,7 @@ bool recovery_plan(const struct recovery_input *input, struct recovery_plan *pla
         plan->cut_ts = p->backup_ts;
         plan->is_possible = divide(p);
     }
+    if (plan->is_possible && input->salvages) find_conflict(p);
     planner_free(p);
     return good;
 }
@@ -370,20 +522,28 @@ void recovery_plan_deinit(struct recovery_plan *plan)
 
 /* ---- replay ---- */
 
-/* Replays the log of plan->part[first] once for all parts that use it. */
-static bool add_log(const struct recovery_plan *plan, size_t first, struct replay *r, char *error)
+static struct recovery_run run_of(const struct recovery_part *p, bool is_lead)
 {
-    const struct survivor_replica *log = plan->part[first].log;
+    return is_lead ? p->lead : (struct recovery_run){p->log, p->from_ts, p->to_ts};
+}
+
+/* Replays the log or the lead of plan->part[first] once for all parts that use it. */
+static bool add_log(const struct recovery_plan *plan, size_t first, bool is_lead, struct replay *r,
+                    char *error)
+{
+    const struct survivor_replica *log = run_of(&plan->part[first], is_lead).log;
+    if (!log) return true;
     for (size_t i = 0; i < first; i++)
-        if (plan->part[i].log == log) return true;
+        if (run_of(&plan->part[i], is_lead).log == log) return true;
     struct plan_cut *cuts = mem_zalloc(plan->part_count * sizeof *cuts);
     struct bytes value;
     uint64_t from_ts = UINT64_MAX;
     size_t count = 0;
     for (const struct recovery_part *p = plan->part; p < plan->part + plan->part_count; p++) {
-        if (p->log != log) continue;
-        cuts[count++] = (struct plan_cut){0, p->slot_lo, p->slot_hi, p->from_ts, p->to_ts};
-        if (p->from_ts < from_ts) from_ts = p->from_ts;
+        struct recovery_run run = run_of(p, is_lead);
+        if (run.log != log) continue;
+        cuts[count++] = (struct plan_cut){0, p->slot_lo, p->slot_hi, run.from_ts, run.to_ts};
+        from_ts = u64_min(from_ts, run.from_ts);
     }
     bool good = true;
     for (size_t i = 0; good && i < log->count && log->log[i].ts <= plan->cut_ts; i++)
@@ -416,7 +576,9 @@ static bool add_survivors(const void *ctx, struct replay *r, char *error)
     const struct recovery_plan *plan = from->plan;
     if (!add_bases(plan, r, false)) return false;
     for (size_t i = 0; i < plan->part_count; i++)
-        if (plan->part[i].log && !add_log(plan, i, r, error)) return false;
+        if (!add_log(plan, i, true, r, error)) return false;
+    for (size_t i = 0; i < plan->part_count; i++)
+        if (!add_log(plan, i, false, r, error)) return false;
     if (!add_bases(plan, r, true)) return false;
     return !from->more || from->more->run(from->more->ctx, r, error);
 }

@@ -9,6 +9,8 @@
  * INV-RECOVERY-1: the state has every write of the restore point.
  * INV-RECOVERY-2: unless it is salvaged, the state has each transaction entirely or not at all.
  * INV-RECOVERY-3: unless it is salvaged or mixes times, the state is that of one time.
+ * INV-RECOVERY-4: the state of a slot has every write of an intact replica of the same history,
+ * unless it is cut. Any other replica that may have more is reported by recovery_leaves_out.
  *
  * Threading: the functions block on the survivors, the store and the engine. */
 #ifndef SYNOD_EXT_RECOVER_RECOVERY_H
@@ -38,6 +40,12 @@ enum recovery_limit {
     RECOVERY_UNPROVEN,   /* The slot's group was idle, or the survivors have missed its writes. */
 };
 
+/* The entries of a log in (from_ts, to_ts]. */
+struct recovery_run {
+    const struct survivor_replica *log; /* nullptr if there are none */
+    uint64_t from_ts, to_ts;
+};
+
 /* Adjacent slots with the same sources. Without any, they are empty. */
 struct recovery_part {
     uint16_t slot_lo, slot_hi;
@@ -45,6 +53,7 @@ struct recovery_part {
     const struct survivor_replica *base; /* NULL if it uses the backup */
     const struct survivor_replica *log;  /* supplies the entries in (from_ts, to_ts], or is NULL */
     uint64_t from_ts, to_ts;
+    struct recovery_run lead; /* in a salvage, leads from the base to the start of `log` */
 };
 
 static inline bool recovery_part_is_empty(const struct recovery_part *p)
@@ -64,6 +73,12 @@ struct recovery_plan {
     uint64_t mixed_ts;  /* of the newest entry that mixes_times may keep */
     /* A replica with chosen entries that the newest log of its group lacks, or NULL. */
     const struct survivor_replica *other_history;
+    /* A replica without a record that has later writes than a part, but cannot be joined to it.
+     * Either choice then loses writes. `newer` is nullptr if there is none. */
+    struct {
+        const struct survivor_replica *newer;
+        const struct recovery_part *part;
+    } conflict;
     struct recovery_part *part;
     size_t part_count;
 };
@@ -79,6 +94,14 @@ const struct survivor_replica *recovery_other_history(const struct recovery_inpu
 bool recovery_plan(const struct recovery_input *input, struct recovery_plan *plan, char *error,
                    size_t error_size);
 void recovery_plan_deinit(struct recovery_plan *plan);
+
+/* The plan must be possible. */
+[[nodiscard]] const struct recovery_part *recovery_part_at(const struct recovery_plan *plan,
+                                                           uint16_t slot);
+/* Returns true if the replica may have writes to the slot that a possible plan lacks. The slot's
+ * part must not be empty. */
+[[nodiscard]] bool recovery_leaves_out(const struct recovery_plan *plan, uint16_t slot,
+                                       const struct survivor_replica *r);
 
 /* Runs replay_run for a plan that is possible. The plan replaces the catalog and the time of
  * `options`, which must have an engine and no layout. Their supplement, if any, runs last. */

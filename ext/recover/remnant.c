@@ -88,6 +88,13 @@ const struct survivor_replica *remnant_rows(const struct recovery_plan *plan, ui
     return newest_of(plan, slot, false);
 }
 
+bool remnant_leaves_out(const struct recovery_plan *plan, uint16_t slot,
+                        const struct survivor_replica *r)
+{
+    const struct survivor_replica *source = remnant_source(plan, slot);
+    return r != source && (r->end_ts > source->end_ts || (r->is_unplaced && !join_ts(r, source)));
+}
+
 /* Returns the time in the log at which the replica's rows are added. */
 static uint64_t base_ts(const struct survivor_replica *r)
 {

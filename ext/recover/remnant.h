@@ -18,6 +18,9 @@
                                                             uint16_t slot);
 /* Returns the newest replica that has rows of the slot, or NULL. */
 const struct survivor_replica *remnant_rows(const struct recovery_plan *plan, uint16_t slot);
+/* Like recovery_leaves_out, for a slot of `r` that the plan leaves empty. */
+[[nodiscard]] bool remnant_leaves_out(const struct recovery_plan *plan, uint16_t slot,
+                                      const struct survivor_replica *r);
 
 /* Like recovery_replay, but also fills the empty parts of the plan with their remnants. The
  * survivors' engines must be on RocksDB. Checks the values of those parts, and of the parts whose

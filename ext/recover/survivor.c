@@ -209,6 +209,7 @@ static size_t chain_forward(struct survivor_replica *r, size_t begin)
         r->is_behind = !is_valid && (r->is_behind || e.base.position >= r->end.position);
         if (!is_valid) continue;
         if (!e.ts) e.ts = r->end_ts + 1; /* It precedes the first cluster map. */
+        if (absorbs_unknown || (is_merge && r->origin == RECORD_LOST)) r->merged_ts = e.ts;
         r->absorbs_unknown |= absorbs_unknown;
         r->has_changes |= e.change.op != 0;
         r->log[end++] = e;
@@ -238,7 +239,12 @@ static void chain(struct survivor_replica *r)
 /* Call it before the scan of the WAL passes any damage. */
 static void note_intact_end(struct survivor_replica *r)
 {
-    for (size_t i = 0; i < r->count; i++) r->intact_ts = u64_max(r->intact_ts, r->log[i].ts);
+    uint64_t first_ts = UINT64_MAX;
+    for (size_t i = 0; i < r->count; i++) {
+        r->intact_ts = u64_max(r->intact_ts, r->log[i].ts);
+        if (r->log[i].is_data) first_ts = u64_min(first_ts, r->log[i].ts);
+    }
+    r->flushed_ts = first_ts && r->intact_ts ? first_ts - 1 : 0;
 }
 
 static bool is_only_member(const struct survivor_replica *r)
@@ -382,6 +388,22 @@ bool survivor_continues(const struct survivor_replica *r, uint64_t ts)
 {
     return ts == r->from_ts ||
            (r->count && bsearch(&ts, r->log, r->count, sizeof *r->log, compare_ts));
+}
+
+static int compare_position(const void *position, const void *entry)
+{
+    uint64_t a = *(const uint64_t *)position,
+             b = ((const struct survivor_entry *)entry)->id.position;
+    return (a > b) - (a < b);
+}
+
+uint64_t survivor_ts_of(const struct survivor_replica *r, struct paxos_id id)
+{
+    if (r->origin == RECORD_READ && is_same(r->record.last_valid, id)) return r->record.commit_ts;
+    const struct survivor_entry *e =
+        r->count ? bsearch(&id.position, r->log, r->count, sizeof *r->log, compare_position)
+                 : nullptr;
+    return e && is_same(e->id, id) ? e->ts : 0;
 }
 
 bool survivor_read(const struct survivor_replica *r, size_t index, struct bytes *value, char *error,

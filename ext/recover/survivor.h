@@ -48,6 +48,7 @@ struct survivor_replica {
     uint64_t from_ts, end_ts;
     uint64_t idle_until_ts;     /* the group had no entry in (end_ts, idle_until_ts] */
     uint64_t intact_ts;         /* of its newest entry before any damage in the WAL */
+    uint64_t flushed_ts;        /* the WAL has freed the entries up to here; 0 if it is unknown */
     uint64_t chosen;            /* the highest position that the WAL records as chosen */
     uint64_t last_position;     /* of its base and of any entry in the WAL */
     struct paxos_id start, end; /* the entries at those timestamps, if they are known */
@@ -63,6 +64,7 @@ struct survivor_replica {
 
     /* These stay zero if the records can be listed. */
     enum survivor_origin origin;
+    uint64_t merged_ts;   /* of the last merge before which the log's slots are unknown */
     bool has_existed;     /* the WAL has a record of the group, or its merge */
     bool absorbs_unknown; /* the log has a merge with a group that has no readable record */
     bool may_have_gap;    /* the log may not continue the rows */
@@ -116,6 +118,8 @@ struct survivor_span {
 bool survivor_span_of(const struct survivor_replica *r, uint16_t slot, struct survivor_span *out);
 /* Returns true if the replica has the entry with this timestamp, and all later ones. */
 bool survivor_continues(const struct survivor_replica *r, uint64_t ts);
+/* Returns the timestamp of an entry of the log, or of the base's last one, and otherwise 0. */
+[[nodiscard]] uint64_t survivor_ts_of(const struct survivor_replica *r, struct paxos_id id);
 
 /* Reads the value of r->log[index], which is valid until the next read from that survivor. Returns
  * false with a message if the disk fails. */

@@ -480,6 +480,9 @@ def a_log_that_may_end_before_the_rows_replaces_none_of_them(env):
         s.serve()
         expect((lost := set(s.served())) <= allowed, mishaps, sorted(lost - allowed))
         expect("ONLY ADDS KEYS" in said, said)
+    s.reset(), add_mishap(s, "bad records", None), add_mishap(s, "no wal-end", None)
+    s.serve("--auto-recover", "salvage")
+    expect("deleted keys may return" in (said := s.admin("status").stdout), said)
 
 
 @scenario(limit=120, backends=EPOLL, real_timers=True)

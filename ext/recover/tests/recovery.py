@@ -217,6 +217,48 @@ def the_writes_in_the_log_of_a_witness_can_be_read_apart(env):
     expect("STILL WHOLE" in recover_apart(apart) and count(serve(apart), "late") == 100)
 
 
+def lose_records(n):
+    for path in pathlib.Path(n.dir).glob("engine/*.sst"):
+        if b"\xff\xff\xffa" in path.read_bytes():
+            flip_a_bit(path, 8)
+
+
+def flush(n):
+    run([n.cluster.synod, "erase", "--wait", "--at", f"{n.host}:{n.port}"], check=True)
+
+
+@scenario(limit=120, backends=EPOLL, real_timers=True)
+def the_log_of_a_witness_continues_a_replica_without_records(env):
+    c = seeded(env, False, nodes=2, spares=1, groups=1)
+    first, second = c.nodes
+    witness = c.newcomer()
+    witness.extra = [*first.extra, "--witness"]
+    c.joined(witness.start())
+    c.settled({1: (1, 1), 2: (1, 1), 3: (1, 1)})
+    write(first, "stored"), flush(first), write(first, "early", replicas=1)
+    first.kill(), lose_records(first)
+    write(second, "late")
+    lose(c, second)
+    expect("LEFT OUT" not in (said := recover(first, witness.dir, "--salvage")) and "lost records" in said, said)
+    expect([count(serve(first), "stored"), count(first, "early"), count(first, "late")] == [100] * 3, said)
+
+
+@scenario(limit=120, backends=EPOLL, real_timers=True)
+def the_operator_chooses_between_an_old_survivor_and_a_newer_one_without_records(env):
+    c = seeded(env, False, nodes=3, groups=1)
+    damaged, old, lost = c.nodes
+    write(damaged, "early", replicas=2)
+    old.kill(), shutil.copytree(old.dir, copy := f"{env.dir}/copy"), old.start()
+    write(damaged, "late", replicas=2), flush(damaged), write(damaged, "last", replicas=2)
+    lose(c, old, lost), lose_records(damaged)
+    said = run(command(damaged, "--yes", "--salvage", copy), check=False).stderr
+    expect("cannot join" in said and f"To use {copy}" in said, said)
+    expect(f"LEFT OUT: {damaged.dir}" in (said := recover(damaged, "--salvage", "--accept-damage", "--dry-run", copy)), said)
+    expect("which only" not in said, said)
+    recover(damaged, "--salvage")
+    expect(count(serve(damaged), "late") == 100 and count(damaged, "last") == 100)
+
+
 def recover_apart(n):
     return run([n.cluster.synod, "recover", "--data", n.dir, "--apart", "--yes"], check=True).stdout
 
