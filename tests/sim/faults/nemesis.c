@@ -6,6 +6,7 @@
  * (one member per group), and every other fault ends. A healthy majority therefore remains, and
  * every failed run indicates a bug. */
 #include "sim/faults/nemesis.h"
+#include "sim/faults/wrong_clocks.h"
 #include "sim/lanes.h"
 
 #include "ring/slot.h"
@@ -417,6 +418,7 @@ static void pause_long(struct nemesis *n, bool stops_clock)
     if (!m) return;
     uint64_t time = nemesis_election_time(n);
     (stops_clock ? world_pause_with_clock : world_pause)(n->s->w, m->host, time);
+    if (stops_clock) wrong_clocks_note_stop(n->s->wrong_clocks, m->host);
     if (n->s->nodes > 1 && !nemesis_has_partition(n) && draw(n, 0, 1))
         nemesis_partition_for(n, node_set_of(m->host), 0, time + draw_ms(n, 1, 500));
 }

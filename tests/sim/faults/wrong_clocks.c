@@ -172,6 +172,12 @@ void wrong_clocks_free(struct wrong_clocks *c)
     mem_free(c);
 }
 
+void wrong_clocks_note_stop(struct wrong_clocks *c, uint32_t host)
+{
+    node_set_add(&c->wrong, host);
+    c->host[host].contact_ns = 0;
+}
+
 bool wrong_clocks_may_occur(const struct sim *s)
 {
     return sim_has(s, SIM_WITH_WRONG_CLOCKS) || s->nemesis->schedule[FAULT_WALL_CLOCK_JUMP].mean_ns;

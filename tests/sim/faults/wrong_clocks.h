@@ -12,6 +12,8 @@ struct wrong_clocks;
  * may add others in any run. */
 struct wrong_clocks *wrong_clocks_new(struct sim *s);
 void wrong_clocks_free(struct wrong_clocks *c);
+/* The host's clock is wrong from now on, and its measurements of the others are outdated. */
+void wrong_clocks_note_stop(struct wrong_clocks *c, uint32_t host);
 /* Returns true if any clock of this run is wrong from the start, or may jump. */
 bool wrong_clocks_may_occur(const struct sim *s);
 /* Returns false if a node may have had to use a wrong time at any moment so far. That is final,
