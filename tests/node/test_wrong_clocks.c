@@ -391,16 +391,3 @@ TEST(a_good_clock_is_not_corrected_between_distant_nodes)
     buf_deinit(&reply);
     cluster_deinit(&c);
 }
-
-TEST(a_machine_whose_clocks_have_stopped_takes_the_time_of_its_only_reachable_peer)
-{
-    struct cluster c;
-    cluster_init(&c, 3, 1, 3);
-    cluster_run(&c, 3000);
-    world_pause_with_clock(c.w, 0, 5 * SECOND);
-    cluster_run(&c, 4900);
-    cluster_isolate(&c, 2, true);
-    cluster_run(&c, 1300);
-    assert_in_range(c.member[0].node->wall_ms, true_ms(&c) - 100, true_ms(&c) + 100);
-    cluster_deinit(&c);
-}

@@ -92,17 +92,6 @@ static bool is_late(const struct peer *p, uint64_t sent_at)
     return p->node->now - sent_at > peer_handshake_ns(p) + LATE_MARGIN;
 }
 
-/* An unreachable node's measurement would otherwise keep confirming this node's stopped clock. */
-static void measure_others_again(const struct peer *but)
-{
-    NODE_FOR_EACH (but->node, i) {
-        struct peer *p = node_peer(but->node, i);
-        if (!p || p == but) continue;
-        p->clock.known = false;
-        clock_sync_request(p);
-    }
-}
-
 bool clock_sync_on_reply(struct peer *p, struct bytes payload)
 {
     struct node *n = p->node;
@@ -118,11 +107,8 @@ bool clock_sync_on_reply(struct peer *p, struct bytes payload)
         /* The reading could move the time ahead, and a group's time never goes back. */
         if (n->clock.knows_good_clock && sent_at < p->up_since + LATE_READINGS_NS) return true;
     }
-    bool was_outrun = is_first || clock_is_outrun_by(&n->clock, &p->clock, boot_ms(n));
     clock_measure(&n->clock, &p->clock, reading, (int64_t)(sent_at / MS), boot_ms(n));
-    bool has_stopped = !was_outrun && clock_is_outrun_by(&n->clock, &p->clock, boot_ms(n));
-    if (has_stopped) measure_others_again(p);
     /* A comparison sorts all clocks. The next round of STATE frames makes one in any case. */
-    if (is_first || has_stopped || !node_has_many_peers(n)) compare_clocks(n);
+    if (is_first || !node_has_many_peers(n)) compare_clocks(n);
     return true;
 }

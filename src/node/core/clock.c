@@ -7,7 +7,6 @@
 #define UNBOUNDED_MS (INT64_MAX / 2)
 #define ROUNDING_MS  2  /* of the readings in one measurement */
 #define AGREEMENT_MS 10 /* good clocks may differ by this much and still confirm each other */
-#define OUTRUN_MS    100
 /* A range stops widening at this age. The clock of a node that is down for long thus keeps its
  * vote, which is better than letting a wrong clock among the others go uncorrected. */
 #define WIDENING_AGE_MS_MAX   5000
@@ -147,13 +146,6 @@ void clock_measure(const struct clock *c, struct peer_clock *peer, struct clock_
         if (earlier.high_ms < r.high_ms) r.high_ms = earlier.high_ms;
     }
     *peer = (struct peer_clock){true, r, reading};
-}
-
-bool clock_is_outrun_by(const struct clock *c, const struct peer_clock *peer, int64_t boot_ms)
-{
-    int64_t own_ms = c->offset_ms - clock_correction_ms(c, boot_ms);
-    return peer->known && peer->latest.confirmed &&
-           peer->range.low_ms - peer->latest.correction_ms > own_ms + OUTRUN_MS;
 }
 
 static struct clock_range center_of(struct clock_range r)

@@ -98,10 +98,6 @@ struct clock_reading clock_report(const struct clock *c, int64_t boot_ms);
 /* Records a reading that the peer took between `sent_ms` and `boot_ms`, both times since boot. */
 void clock_measure(const struct clock *c, struct peer_clock *peer, struct clock_reading reading,
                    int64_t sent_ms, int64_t boot_ms);
-/* Returns true if a peer with the cluster's time is well ahead of this node. If that is new, this
- * machine may have been paused with its clocks stopped, which outdates all earlier measurements. */
-[[nodiscard]] bool clock_is_outrun_by(const struct clock *c, const struct peer_clock *peer,
-                                      int64_t boot_ms);
 /* Recomputes the median and the trust in it. `peers` has the clocks of all `count` other hosts,
  * measured or not; at most NODE_POSITIONS. */
 void clock_compare(struct clock *c, const struct peer_clock *const *peers, uint32_t count,
