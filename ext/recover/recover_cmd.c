@@ -659,11 +659,12 @@ static int note_loss(const struct recover *r)
     const struct recovery_plan *plan = &r->plan;
     SCOPED_BUF line = {0};
     char time[DATE_SIZE];
-    uint64_t first_ts = plan->cut_ts, last_ts = plan->newest_ts;
+    uint64_t first_ts = plan->cut_ts, last_ts = 0;
     unsigned empty_slots = 0;
     for (const struct recovery_part *p = plan->part; p < plan->part + plan->part_count; p++) {
         empty_slots += recovery_part_is_empty(p) ? p->slot_hi - p->slot_lo : 0;
         if (!recovery_part_is_empty(p)) first_ts = u64_min(first_ts, p->to_ts);
+        last_ts = u64_max(last_ts, recovery_part_is_empty(p) ? plan->newest_ts : p->to_ts);
     }
     if (plan->cut_ts != RECOVERY_NO_CUT) first_ts = last_ts = plan->cut_ts;
     buf_printf(&line, "this node recovers itself from damaged files, and loses ");
