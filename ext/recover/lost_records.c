@@ -161,14 +161,14 @@ static bool is_flushed_split(const struct survivor_replica *r, size_t index)
 
 /* The file wal-end follows each flush, so a WAL that reaches it has all flushed entries, except in
  * its damaged parts. A snapshot replaces only entries that the WAL records as chosen. */
-static bool reaches_rows(const struct survivor_replica *r, const struct survivor_entry *last)
+static bool reaches_rows(const struct survivor_replica *r, size_t last)
 {
     const struct survivor *s = r->survivor;
     if (!s->scan.wal_id || s->scan.remembered.wal_id != s->scan.wal_id) return false;
     if (r->chosen > r->last_position) return false;
     if (!s->log_is_damaged) return true;
-    return s->scan.has_end &&
-           ((last && last->lsn >= s->after_damage_lsn) || (s->is_alone && !s->unknown_records));
+    return s->scan.has_end && ((r->count && r->log[last].lsn >= s->after_damage_lsn) ||
+                               (s->is_alone && !s->unknown_records));
 }
 
 /* Follows the chain back from the newest leader's last entry. The entries before a flushed split
@@ -177,10 +177,10 @@ void lost_records_place_base(struct survivor_replica *r)
 {
     const struct survivor *s = r->survivor;
     struct shard_record *base = &r->record;
-    const struct survivor_entry *last = nullptr;
-    for (size_t i = 0; i < r->count; i++)
-        if (!last || r->log[i].id.origin >= last->id.origin) last = &r->log[i];
-    if (last) base->last_valid = last->id;
+    size_t last = 0;
+    for (size_t i = 1; i < r->count; i++)
+        if (r->log[i].id.origin >= r->log[last].id.origin) last = i;
+    if (r->count) base->last_valid = r->log[last].id;
     r->is_unplaced = !reaches_rows(r, last);
     r->may_have_gap = s->log_is_damaged;
     for (size_t i = r->count; i-- > 0;) {

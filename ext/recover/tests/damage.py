@@ -499,15 +499,18 @@ def damage_to_superseded_records_needs_no_salvage(env):
 def a_salvage_without_records_follows_the_log_through_splits_and_merges(env):
     """A kill right after the change mostly precedes its flush. The map may be older than both."""
     s = Subject(env, groups=3)
+
+    def slots():
+        return s.node.status()["groups"][1]["slots"]
+
     for change, waits in itertools.product(("SPLIT", "MERGE"), (False, True)):
         s.reset(), s.serve()
         old_map, keys = (s.dir / "ring").read_bytes(), [f"{change}:{i}" for i in range(120)]
-        slots = lambda: s.node.status()["groups"][1]["slots"]
         before = slots()
         for key in keys:
             s.do("SET", key, "before")
-        until(30, "the change is accepted", lambda: not isinstance(s.node.do("SYNOD", "GROUP", change, 1), Err))
-        until(30, "the slots change", lambda: slots() != before, pause=0)
+        until(30, "the change is accepted", lambda change=change: not isinstance(s.node.do("SYNOD", "GROUP", change, 1), Err))
+        until(30, "the slots change", lambda before=before: slots() != before, pause=0)
         for key in keys[:60 * waits]:
             s.do("SET", key, "after")
         s.node.kill()
