@@ -24,7 +24,7 @@ struct history {
     size_t count, capacity;
 };
 
-/* What the trim needs to know about the rows. */
+/* The history of the salvaged rows, which decides the ones that the trim keeps. */
 struct origin {
     struct history history;
     const struct recovery_part *part; /* that is being trimmed */

@@ -30,7 +30,7 @@ struct survivor_entry {
     } change;
 };
 
-/* What a read of a group's record has shown. An open survivor has only the first two. */
+/* The result of reading a group's record. The replicas of an open survivor are READ or LOST. */
 enum survivor_origin : uint8_t {
     RECORD_READ,
     RECORD_LOST, /* The base is taken to precede the log (lost_records.h). */

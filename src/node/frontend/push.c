@@ -111,7 +111,8 @@ static bool has_lagged_long(const struct client *c)
     return c->output.lags_since && c->node->now - c->output.lags_since >= LAG_NS_MAX;
 }
 
-/* Sources that cannot wait may fill the rest of the budget too. Nobody is given time then. */
+/* A lagging subscriber gets time to catch up, unless the memory budget is exceeded: that happens
+ * when the messages come from sources that cannot be slowed down. */
 static bool must_close(struct client *c, size_t backlog)
 {
     struct node *n = c->node;
