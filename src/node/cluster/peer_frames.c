@@ -126,6 +126,15 @@ static bool on_feature_frame(struct peer *p, uint8_t type, struct bytes payload)
     return false;
 }
 
+static void on_heartbeat(struct node *n, struct peer *p, struct bytes payload)
+{
+    if (n->lifecycle.active && node_is_silent(n, p->id))
+        ring_on_peer_return(p);
+    else
+        ring_catch_up_with(p);
+    heartbeat_on_frame(p, payload);
+}
+
 static void on_heartbeat_reply(struct node *n, struct peer *p, struct bytes payload)
 {
     struct lease_reply lease_reply;
@@ -146,13 +155,7 @@ bool peer_on_frame(struct node *n, struct peer *p, struct io_conn *c, uint8_t ty
                    struct bytes payload, struct shared_buf *whole)
 {
     switch (type) {
-    case WIRE_HEARTBEAT:
-        if (n->lifecycle.active && node_is_silent(n, p->id))
-            ring_on_peer_return(p);
-        else
-            ring_catch_up_with(p);
-        heartbeat_on_frame(p, payload);
-        return true;
+    case WIRE_HEARTBEAT: on_heartbeat(n, p, payload); return true;
     case WIRE_HEARTBEAT_REPLY: on_heartbeat_reply(n, p, payload); return true;
     case WIRE_STATE: on_state(n, p, payload); return true;
     case WIRE_PAXOS: on_paxos(n, p, payload, whole); return true;
