@@ -199,7 +199,7 @@ void lost_records_place_base(struct survivor_replica *r)
     /* A voter also accepts entries while it lacks earlier ones, or is installing a snapshot. */
     r->may_have_gap |= !s->is_alone && r->chosen < base->applied;
     r->is_unplaced &= !s->is_witness;
-    r->may_have_gap = (r->may_have_gap || (r->is_unplaced && last)) && !s->is_witness;
+    r->may_have_gap = (r->may_have_gap || (r->is_unplaced && r->count)) && !s->is_witness;
 }
 
 /* ---- the slots ---- */
