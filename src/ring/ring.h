@@ -37,6 +37,7 @@
 #define CLUSTER_VERSION_MIN      27 /* the lowest at which it runs; see upgrade.h for older data */
 #define CLUSTER_VERSION_PROMISED 28 /* adds wire_command.promised and caller.is_woken */
 #define CLUSTER_VERSION_DROPPED  28 /* adds WIRE_DROPPED */
+#define CLUSTER_VERSION_SNAPSHOT 28 /* adds WAL_SNAPSHOT */
 
 enum ring_node_state {
     RING_NODE_FREE, /* no node has this id */

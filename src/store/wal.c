@@ -190,7 +190,7 @@ uint64_t wal_put(struct wal *l, const struct wal_record *r)
 uint64_t wal_append(struct wal *l, const struct wal_record *r)
 {
     ASSERT(!l->freed);
-    ASSERT(r->type >= WAL_PROMISE && r->type <= WAL_DROP);
+    ASSERT(r->type >= WAL_PROMISE && r->type <= WAL_SNAPSHOT);
     ASSERT(r->type != WAL_ENTRY || (r->entry.position > 0 && r->entry.size == r->value.size));
     return wal_put(l, r);
 }

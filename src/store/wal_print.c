@@ -9,7 +9,7 @@ struct print {
     bool dump;
     void (*line)(void *ctx, const char *text);
     void *ctx;
-    uint64_t segments, blocks, records[WAL_DROP + 1], bytes;
+    uint64_t segments, blocks, records[WAL_SNAPSHOT + 1], bytes;
 };
 
 static void print_line(struct print *p, const char *format, ...)
@@ -78,6 +78,9 @@ static void print_record(void *ctx, const struct wal_location *location, uint64_
             paxos_ballot_replica(r->promised), r->chosen);
     else if (r->type == WAL_MARKER)
         print_line(p, "  %" PRIu64 " marker", lsn);
+    else if (r->type == WAL_SNAPSHOT)
+        print_line(p, "  %" PRIu64 " snapshot group=%u replica=%u position=%" PRIu64, lsn, r->group,
+                   r->replica, r->entry.position);
     else
         print_line(p, "  %" PRIu64 " %s group=%u replica=%u chosen=%" PRIu64, lsn,
                    wal_record_type_name(r->type), r->group, r->replica, r->chosen);
@@ -89,7 +92,7 @@ static void print_summary(struct print *p, const struct scan *s)
                "%" PRIu64 " segments, %" PRIu64 " blocks, last record number (lsn) %" PRIu64
                ", %" PRIu64 " bytes of records:",
                p->segments, p->blocks, s->end.lsn, p->bytes);
-    for (uint8_t t = WAL_PROMISE; t <= WAL_DROP; t++)
+    for (uint8_t t = WAL_PROMISE; t <= WAL_SNAPSHOT; t++)
         print_line(p, "  %s %" PRIu64, wal_record_type_name(t), p->records[t]);
     for (uint32_t i = 0; i < s->count; i++)
         if (!s->file[i].live)

@@ -122,6 +122,7 @@ uint32_t wal_body_encode(const struct wal_record *r, uint8_t *body)
         break;
     case WAL_ENTRY: p = put_entry(r, p); break;
     case WAL_CHOSEN: p = put_varint(p, r->chosen); break;
+    case WAL_SNAPSHOT: p = put_varint(p, r->entry.position); break;
     default: break;
     }
     ASSERT((size_t)(p - body) <= WAL_RECORD_BODY_MAX + r->value.size);
@@ -172,6 +173,7 @@ bool wal_body_decode(struct bytes body, struct wal_record *r)
         break;
     case WAL_ENTRY: get_entry(&in, r); break;
     case WAL_CHOSEN: r->chosen = reader_varint(&in); break;
+    case WAL_SNAPSHOT: r->entry.position = reader_varint(&in); break;
     case WAL_MARKER:
     case WAL_DROP: break;
     default: return false;
@@ -197,7 +199,8 @@ bool wal_record_decode(struct bytes *in, uint64_t wal_id, struct wal_record *r, 
 
 const char *wal_record_type_name(uint8_t type)
 {
-    static const char *const name[] = {"?", "promise", "entry", "chosen", "marker", "drop"};
+    static const char *const name[] = {"?",      "promise", "entry",   "chosen",
+                                       "marker", "drop",    "snapshot"};
     return type < COUNT_OF(name) ? name[type] : "?";
 }
 

@@ -12,11 +12,12 @@ enum { ID = 0x77 };
 static struct wal_record random_record(struct prng *p, const uint8_t *value)
 {
     uint64_t shift = prng_below(p, 64);
-    struct wal_record r = {.type = (uint8_t)(1 + prng_below(p, 5)),
+    struct wal_record r = {.type = (uint8_t)(1 + prng_below(p, WAL_SNAPSHOT)),
                            .group = (uint32_t)(prng_u64(p) >> (32 + shift / 2)),
                            .replica = (uint16_t)prng_u64(p)};
     if (r.type == WAL_PROMISE) r.promised = prng_u64(p) >> shift;
-    if (r.type != WAL_MARKER && r.type != WAL_DROP) r.chosen = prng_u64(p) >> shift;
+    if (r.type <= WAL_CHOSEN) r.chosen = prng_u64(p) >> shift;
+    if (r.type == WAL_SNAPSHOT) r.entry.position = prng_u64(p) >> shift;
     if (r.type != WAL_ENTRY) return r;
     r.value = bytes_of(value, prng_below(p, 300));
     r.entry = (struct paxos_entry){.position = (prng_u64(p) >> shift) | 1,

@@ -11,6 +11,7 @@
 #include "node/core/settings.h"
 #include "features/backup/node/coordinator.h"
 #include "node/replica/replica.h"
+#include "node/wire/identity.h"
 #include "shard/key_layout.h"
 
 #define ACCOUNTS      12
@@ -142,6 +143,9 @@ static void destroy(struct bank *b, uint32_t count)
         world_boot(b->c.w, i);
         s->name = "a survivor";
         s->io = world_io(b->c.w, i);
+        struct identity identity;
+        assert_int_equal(identity_load(s->io, &identity), IDENTITY_FOUND);
+        s->node = identity.node;
         s->engine = engine_mem_open(b->c.member[i].disk);
         if (!survivor_open(s, error, sizeof error)) fail_msg("%s", error);
     }
@@ -495,6 +499,48 @@ TEST(the_backup_supplies_only_the_slots_that_a_survivor_cannot_read)
     destroy(b, 1);
     assert_true(b->survivor[0]->unreadable_count > 0);
     assert_int_equal(recover(b).lost, 0);
+}
+
+/* Node 0 misses more than the log keeps, and dies `ms` after it has installed a snapshot. */
+static void lose_record_after_snapshot(uint32_t ms)
+{
+    struct bank *b = bank_open(1, 3, 1, false, 128u << 10);
+    struct shard_record stored;
+    struct reader counts;
+    SCOPED_BUF key = {}, value = {};
+    for (int i = 0; i < 3; i++) b->c.member[i].node->config.assumed_copy_bytes = 1;
+    run_tellers(b, 100, true);
+    cluster_isolate(&b->c, 0, true);
+    cluster_run(&b->c, 3000);
+    for (int i = 0; i < 60; i++) {
+        client_sendf(client_open(&b->c, 1), FILL_STRING "filler%d 30000", i);
+        cluster_run(&b->c, 20);
+    }
+    const struct group *g = group_find(b->c.member[0].node, 0);
+    uint64_t before = paxos_chosen(g->px);
+    cluster_isolate(&b->c, 0, false);
+    for (int i = 0; g->installed <= before; i++, cluster_run(&b->c, 1)) assert_true(i < 10'000);
+    cluster_run(&b->c, ms);
+    cluster_kill(&b->c, 0);
+
+    keys_applied(&key, 0);
+    struct engine *e = engine_mem_open(b->c.member[0].disk);
+    assert_int_equal(engine_get(e, buf_bytes(&key), true, &value), ENGINE_FOUND);
+    assert_true(shard_record_decode(0, buf_bytes(&value), &stored, &counts));
+    engine_close(e);
+    buf_u8(&key, 0);
+    assert_true(
+        engine_mem_corrupt(b->c.member[0].disk, bytes_of(key.data, key.size - 1), buf_bytes(&key)));
+    destroy(b, 1);
+    const struct survivor_replica *r = b->survivor[0]->replica;
+    assert_int_equal(r->origin, RECORD_LOST);
+    assert_true(r->is_unplaced || r->end.position >= stored.last_valid.position);
+    bank_close(b);
+}
+
+TEST(the_log_from_before_a_snapshot_is_not_applied_over_its_rows, CI)
+{
+    for (uint32_t ms = 0; ms < 8; ms += 2) lose_record_after_snapshot(ms);
 }
 
 static void damage_marker(void *ctx, const char *name, struct bytes contents)

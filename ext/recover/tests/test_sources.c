@@ -231,6 +231,18 @@ TEST(a_log_without_a_record_continues_no_other_rows_across_a_merge)
     mem_free(s);
 }
 
+TEST(a_log_that_may_end_before_the_rows_has_a_gap_however_short_it_is)
+{
+    struct source *s = mem_zalloc(sizeof *s);
+    for (uint32_t end = 1; end <= 3; end++) {
+        describe(s, PLACED, 0, 0, 0, end);
+        s->survivor.is_alone = true;
+        lost_records_place_base(&s->replica);
+        assert_true(s->replica.is_unplaced && s->replica.may_have_gap);
+    }
+    mem_free(s);
+}
+
 TEST(a_voter_without_a_record_has_a_gap_unless_it_knew_all_entries_before_its_log)
 {
     struct source *s = mem_zalloc(sizeof *s);

@@ -487,6 +487,7 @@ struct installing {
     uint64_t id;
     uint64_t sequence; /* number of chunks ingested */
     uint64_t position, overlap, bytes;
+    uint64_t notice_lsn;          /* of its WAL_SNAPSHOT record */
     uint64_t began_at, signal_at; /* signal_at: when to send BUSY or STALLED next */
     uint64_t received_at; /* of the last frame, or when the last step ended if that was later */
     int percent;
@@ -698,6 +699,8 @@ static void install_start(struct installing *i)
     if (i->in || i->busy) return;
     if (g->shard && layers_flushing(g->shard->layers)) return;
     if (group_has_unflushed_merge(g)) return; /* a merge into this group must be persisted first */
+    /* A full disk may need the snapshot's wipe before its WAL can write again. */
+    if (wal_synced(n->wal) < i->notice_lsn && !n->wal_status.full) return;
     repair_stop(g);
     shard_free(g->shard);
     g->shard = NULL;
@@ -763,6 +766,18 @@ static bool handle_old_snapshot(struct group *g, uint16_t from, const struct wir
     return true;
 }
 
+/* Records in the WAL that the rows may overtake the log, because a salvage that has lost the
+ * replica's record would otherwise apply the old log over them. Returns the LSN, or 0. */
+static uint64_t log_notice(struct group *g, uint64_t position)
+{
+    struct node *n = g->node;
+    if (n->identity.witness || node_cluster_version(n) < CLUSTER_VERSION_SNAPSHOT) return 0;
+    return wal_append(n->wal, &(struct wal_record){.type = WAL_SNAPSHOT,
+                                                   .group = g->id,
+                                                   .replica = g->replica,
+                                                   .entry.position = position});
+}
+
 void transfer_on_begin(struct peer *p, struct bytes payload)
 {
     struct node *n = p->node;
@@ -796,6 +811,7 @@ void transfer_on_begin(struct peer *p, struct bytes payload)
     i->id = w.id;
     i->position = r.applied;
     i->overlap = w.sequence;
+    i->notice_lsn = log_notice(g, r.applied);
     i->received_at = i->began_at = n->now;
     buf_append_bytes(&i->header, w.bytes);
     list_init(&i->queue);
