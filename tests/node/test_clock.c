@@ -29,7 +29,7 @@ static struct clock compared(int64_t own_ms, const int64_t *peer_ms, uint32_t co
 {
     struct clock c;
     struct peer_clock peer[4] = {0};
-    const struct peer_clock *all[4];
+    struct peer_clock *all[4];
     clock_init(&c, 0, own_ms, 0);
     for (uint32_t i = 0; i < count; i++) {
         if (peer_ms[i] != UNKNOWN)
@@ -45,7 +45,7 @@ TEST(a_node_adopts_the_confirmed_time_from_a_precise_measurement_unless_that_is_
     for (int64_t now_ms = 1000; now_ms <= 60000; now_ms += 59000) {
         struct clock c;
         struct peer_clock precise = {0}, slow = {0}, unknown = {0};
-        const struct peer_clock *all[] = {&precise, &slow, &unknown, &unknown, &unknown, &unknown};
+        struct peer_clock *all[] = {&precise, &slow, &unknown, &unknown, &unknown, &unknown};
         clock_init(&c, 0, -HOUR_MS, 0);
         clock_measure(&c, &precise, (struct clock_reading){500, .confirmed = true}, 500, 500);
         clock_measure(&c, &slow, (struct clock_reading){now_ms, .confirmed = true}, now_ms - 600,
@@ -89,7 +89,7 @@ TEST(a_delayed_reading_neither_moves_a_good_clock_nor_frees_a_wrong_one)
 {
     struct clock c;
     struct peer_clock peer = {0};
-    const struct peer_clock *all[] = {&peer, &peer};
+    struct peer_clock *all[] = {&peer, &peer};
     clock_init(&c, 0, 0, 0);
     clock_measure(&c, &peer, (struct clock_reading){1}, 0, 5000);
     clock_compare(&c, all, 2, 5000);

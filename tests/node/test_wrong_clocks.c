@@ -391,3 +391,77 @@ TEST(a_good_clock_is_not_corrected_between_distant_nodes)
     buf_deinit(&reply);
     cluster_deinit(&c);
 }
+
+static void forbid_relays(struct cluster *c)
+{
+    for (uint32_t i = 0; i < c->nodes; i++)
+        c->member[i].config.no_relays = c->member[i].node->config.no_relays = true;
+}
+
+static void expect_true_time(struct cluster *c, uint32_t node)
+{
+    const struct node *n = c->member[node].node;
+    int64_t boot_ms = (int64_t)(n->now / MS);
+    struct clock_reading own = clock_report(&n->clock, boot_ms);
+    /* The node's cached time is as old as its last event, at most a heartbeat interval. */
+    assert_in_range(own.local_ms - own.correction_ms, true_ms(c) - 520, true_ms(c) + 20);
+}
+
+TEST(a_node_whose_clocks_have_stopped_takes_the_time_of_a_peer_that_reaches_a_majority)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 1, 3);
+    forbid_relays(&c);
+    cluster_run(&c, 3000);
+    world_pause_with_clock(c.w, 0, 5 * SECOND);
+    world_wall_jump(c.w, 0, -5000);
+    world_block(c.w, 0, 2, true);
+    world_block(c.w, 2, 0, true);
+    cluster_run(&c, 5000 + 5000);
+    expect_true_time(&c, 0);
+    cluster_kill(&c, 2);
+    cluster_run(&c, 5000);
+    expect_true_time(&c, 0);
+    expect_true_time(&c, 1);
+    cluster_deinit(&c);
+}
+
+/* On resuming, the paused node takes its measurements of both peers for recent ones. */
+TEST(a_node_whose_clocks_have_stopped_does_not_overrule_a_good_clock)
+{
+    for (uint64_t phase_ms = 0; phase_ms < 500; phase_ms += 125) {
+        struct cluster c;
+        cluster_init(&c, 3, 1, 3);
+        cluster_run(&c, 3000 + phase_ms);
+        world_pause_with_clock(c.w, 0, 3 * SECOND);
+        world_wall_jump(c.w, 0, -3000);
+        cluster_kill(&c, 2);
+        cluster_run(&c, 9000);
+        expect_true_time(&c, 1);
+        cluster_deinit(&c);
+    }
+}
+
+/* Both clocks of node 0 gain 10 % while it is cut off. It then reaches only node 1. */
+TEST(a_returning_node_whose_clocks_have_gained_expires_nothing)
+{
+    for (int third_is_up = 0; third_is_up < 2; third_is_up++) {
+        struct cluster c;
+        cluster_init(&c, 3, GROUPS, 3);
+        forbid_relays(&c);
+        cluster_forbid_campaigns(&c, 0);
+        cluster_isolate(&c, 0, true);
+        world_set_rate(c.w, 0, 100000);
+        for (int i = 0; i < 200; i++) world_wall_jump(c.w, 0, 10), cluster_run(&c, 100);
+        world_set_rate(c.w, 0, 0);
+        if (!third_is_up) cluster_kill(&c, 2);
+        world_block(c.w, 0, 1, false);
+        world_block(c.w, 1, 0, false);
+        cluster_run(&c, 1500);
+        if (third_is_up) assert_int_equal(c.member[0].node->clock.trust, CLOCK_UNCONFIRMED);
+        cluster_run(&c, 4000);
+        if (third_is_up) expect_true_time(&c, 0);
+        expect_true_time(&c, 1);
+        cluster_deinit(&c);
+    }
+}

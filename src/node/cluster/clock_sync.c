@@ -11,6 +11,9 @@
 /* Late readings are dropped for this long after a handshake. Then any is better than none. */
 #define LATE_READINGS_NS (5000 * MS)
 
+/* The last byte of a reply. Earlier releases take any value but 0 for REPLY_CONFIRMED. */
+enum : uint8_t { REPLY_CONFIRMED = 1, REPLY_CURRENT = 2 };
+
 static int64_t boot_ms(const struct node *n)
 {
     return (int64_t)(n->now / MS);
@@ -25,11 +28,11 @@ static bool is_newer(const struct peer_clock *a, const struct peer_clock *b)
  * one clock, so it counts once, with the newest measurement of any lane. */
 static void compare_clocks(struct node *n)
 {
-    const struct peer_clock *clocks[NODE_POSITIONS];
+    struct peer_clock *clocks[NODE_POSITIONS];
     uint16_t of_host[NODE_POSITIONS + 1] = {0}; /* one more than its index in `clocks` */
     uint16_t count = 0;
     NODE_FOR_EACH (n, i) {
-        const struct peer *p = node_peer(n, i);
+        struct peer *p = node_peer(n, i);
         if (!p || p->removed || node_replacement(n, i) || hosts_is_own(n, i)) continue;
         uint16_t *at = &of_host[hosts_number(n, i)];
         if (*at && !is_newer(&p->clock, clocks[*at - 1])) continue;
@@ -73,7 +76,9 @@ bool clock_sync_on_request(struct peer *p, struct bytes payload)
     buf_append_bytes(&p->in_frames, payload);
     buf_u64(&p->in_frames, (uint64_t)reading.local_ms);
     buf_u64(&p->in_frames, (uint64_t)reading.correction_ms);
-    buf_u8(&p->in_frames, reading.confirmed);
+    buf_u8(&p->in_frames, reading.is_current  ? REPLY_CURRENT
+                          : reading.confirmed ? REPLY_CONFIRMED
+                                              : 0);
     wire_end(&p->in_frames, begun);
     return true;
 }
@@ -99,7 +104,9 @@ bool clock_sync_on_reply(struct peer *p, struct bytes payload)
     uint64_t sent_at = reader_u64(&r);
     struct clock_reading reading = {.local_ms = read_ms(&r)};
     reading.correction_ms = read_ms(&r);
-    reading.confirmed = reader_u8(&r);
+    uint8_t trust = reader_u8(&r);
+    reading.confirmed = trust >= REPLY_CONFIRMED;
+    reading.is_current = trust == REPLY_CURRENT;
     if (r.bad || sent_at > n->now) return false;
     bool is_first = !p->clock.known;
     if (is_first && is_late(p, sent_at)) {

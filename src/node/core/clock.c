@@ -13,6 +13,12 @@
 #define AGE_PER_DOUBT         8 /* this much age weighs as much as 1 ms of a range */
 #define PLAUSIBLE_DOWNTIME_MS (INT64_C(365) * 86400000)
 
+constexpr int64_t RECENT_MS = 1500; /* three rounds of measurements */
+/* A machine whose clocks have just stopped or leapt takes its earlier measurements for recent ones.
+ * Its peers see a jump, and do not follow it until those have aged and it has compared again. */
+constexpr int64_t STEADY_AFTER_MS = RECENT_MS + 1000;
+constexpr int64_t PEER_JUMP_MS_MIN = 100;
+
 void clock_init(struct clock *c, int64_t boot_ms, int64_t wall_ms, uint32_t drift_ppm)
 {
     *c = (struct clock){.offset_ms = wall_ms - boot_ms,
@@ -129,7 +135,13 @@ bool clock_is_in_doubt(const struct clock *c, int64_t boot_ms)
 struct clock_reading clock_report(const struct clock *c, int64_t boot_ms)
 {
     return (struct clock_reading){boot_ms + c->offset_ms, clock_correction_ms(c, boot_ms),
-                                  c->trust == CLOCK_CONFIRMED};
+                                  c->trust == CLOCK_CONFIRMED, c->is_current};
+}
+
+/* Returns the distance between two ranges, which is 0 or less if they overlap. */
+static int64_t gap_ms(struct clock_range a, struct clock_range b)
+{
+    return a.low_ms > b.high_ms ? a.low_ms - b.high_ms : b.low_ms - a.high_ms;
 }
 
 /* The earlier range narrows the new one, so a delayed reply loses no precision. If the two do not
@@ -141,11 +153,13 @@ void clock_measure(const struct clock *c, struct peer_clock *peer, struct clock_
     struct clock_range r = {reading.local_ms - boot_ms - ROUNDING_MS,
                             reading.local_ms - sent_ms + ROUNDING_MS, sent_ms};
     r = widen(c, r, boot_ms);
-    if (peer->known && earlier.low_ms <= r.high_ms && r.low_ms <= earlier.high_ms) {
+    bool has_jumped = !peer->known || gap_ms(earlier, r) >= PEER_JUMP_MS_MIN;
+    int64_t since_ms = has_jumped ? boot_ms : peer->steady_since_ms;
+    if (peer->known && gap_ms(earlier, r) <= 0) {
         if (earlier.low_ms > r.low_ms) r.low_ms = earlier.low_ms;
         if (earlier.high_ms < r.high_ms) r.high_ms = earlier.high_ms;
     }
-    *peer = (struct peer_clock){true, r, reading};
+    *peer = (struct peer_clock){true, r, reading, since_ms, sent_ms >= since_ms + STEADY_AFTER_MS};
 }
 
 static struct clock_range center_of(struct clock_range r)
@@ -203,8 +217,49 @@ static int64_t doubt_ms(const struct peer_clock *p)
     return p->range.high_ms - p->range.low_ms - p->range.at_ms / AGE_PER_DOUBT;
 }
 
+/* Returns the offset of the time that the peer uses. */
+static struct clock_range time_of(const struct peer_clock *p)
+{
+    int64_t ms = p->latest.correction_ms;
+    return (struct clock_range){p->range.low_ms - ms, p->range.high_ms - ms, p->range.at_ms};
+}
+
+static bool is_recent(const struct peer_clock *p, int64_t boot_ms)
+{
+    return p->known && boot_ms - p->range.at_ms <= RECENT_MS;
+}
+
+/* Returns the best of the recent readings that report a current time, or nullptr. */
+static const struct peer_clock *find_current(struct peer_clock *const *peers, uint32_t count,
+                                             int64_t boot_ms)
+{
+    const struct peer_clock *best = nullptr;
+    for (uint32_t i = 0; i < count; i++) {
+        const struct peer_clock *p = peers[i];
+        if (!is_recent(p, boot_ms) || !p->latest.is_current) continue;
+        if (!best || p->is_steady > best->is_steady ||
+            (p->is_steady == best->is_steady && doubt_ms(p) < doubt_ms(best)))
+            best = p;
+    }
+    return best;
+}
+
+/* An old measurement that contradicts the cluster's time takes that time. Forgetting it instead
+ * would leave this node without a majority if the current peer failed too. */
+static void overrule_old(const struct clock *c, struct peer_clock *const *peers, uint32_t count,
+                         struct clock_range time, int64_t boot_ms)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        struct peer_clock *p = peers[i];
+        if (!p->known || is_recent(p, boot_ms) || gap_ms(widen(c, p->range, boot_ms), time) <= 0)
+            continue;
+        p->range = (struct clock_range){time.low_ms, time.high_ms, p->range.at_ms};
+        p->latest.correction_ms = 0;
+    }
+}
+
 /* A node that reaches only a part of the majority cannot compute the median itself. */
-static void adopt_confirmed(struct clock *c, const struct peer_clock *const *peers, uint32_t count)
+static void adopt_confirmed(struct clock *c, struct peer_clock *const *peers, uint32_t count)
 {
     const struct peer_clock *best = NULL;
     for (uint32_t i = 0; i < count; i++)
@@ -212,27 +267,36 @@ static void adopt_confirmed(struct clock *c, const struct peer_clock *const *pee
             best = peers[i];
     if (!best) return;
     c->trust = CLOCK_ADOPTED;
-    c->allowed = best->range;
-    c->allowed.low_ms -= best->latest.correction_ms;
-    c->allowed.high_ms -= best->latest.correction_ms;
+    c->allowed = time_of(best);
     c->likely = center_of(c->allowed);
 }
 
-void clock_compare(struct clock *c, const struct peer_clock *const *peers, uint32_t count,
+void clock_compare(struct clock *c, struct peer_clock *const *peers, uint32_t count,
                    int64_t boot_ms)
 {
-    struct bounds known = {.count = 0}, centers = {.count = 0};
+    struct bounds known = {.count = 0}, centers = {.count = 0}, recent = {.count = 0};
     ASSERT(count <= NODE_POSITIONS);
+    const struct peer_clock *current = find_current(peers, count, boot_ms);
+    if (current && current->is_steady) overrule_old(c, peers, count, time_of(current), boot_ms);
     for (uint32_t i = 0; i < count; i++) {
         if (!peers[i]->known) continue;
         bounds_add(&known, widen(c, peers[i]->range, boot_ms));
         bounds_add(&centers, center_of(peers[i]->range));
+        if (is_recent(peers[i], boot_ms)) bounds_add(&recent, widen(c, peers[i]->range, boot_ms));
     }
     uint32_t at = position_to_use(known.count + 1, count + 1);
     c->allowed = range_at(&known, at, boot_ms);
     c->likely = range_at(&centers, at, boot_ms);
-    bounds_add(&known, (struct clock_range){c->offset_ms, c->offset_ms, boot_ms});
+    struct clock_range own = {c->offset_ms, c->offset_ms, boot_ms};
+    bounds_add(&known, own);
+    bounds_add(&recent, own);
+    c->is_current = is_certain(&recent, count + 1);
     c->trust = is_certain(&known, count + 1) ? CLOCK_CONFIRMED : CLOCK_UNCONFIRMED;
     if (c->trust == CLOCK_UNCONFIRMED) adopt_confirmed(c, peers, count);
     c->knows_good_clock = c->trust != CLOCK_UNCONFIRMED || known.count > count / 2;
+    /* Either side may be wrong, so the node keeps its time but no longer spreads it. */
+    int64_t used_ms = c->offset_ms - clock_correction_ms(c, boot_ms);
+    if (current && c->trust == CLOCK_CONFIRMED && !c->is_current &&
+        llabs(excess_ms(used_ms, time_of(current))) > AGREEMENT_MS)
+        c->trust = CLOCK_UNCONFIRMED;
 }

@@ -13,6 +13,9 @@
  * corrected, however slow the network. A clock far outside it is replaced by the best estimate of
  * the median.
  *
+ * The last measurement of an unreachable peer keeps its vote, but it shares any later error of this
+ * machine's monotonic time. A peer that has recently measured a majority therefore overrules it.
+ *
  * A clock is stored as an offset in ms: wall-clock time minus this machine's time since boot. The
  * module does no I/O and has no global state. cluster/clock_sync.c exchanges the readings. */
 #ifndef SYNOD_NODE_CORE_CLOCK_H
@@ -52,6 +55,7 @@ struct clock {
     struct clock_range allowed; /* an offset in this range may be the median */
     struct clock_range likely;  /* the same if each peer's clock is in the middle of its range */
     enum clock_trust trust;
+    bool is_current;       /* the recent measurements alone confirm the time */
     bool knows_good_clock; /* the known clocks are too many to be all wrong, or one is confirmed */
     int64_t logged_offset_ms; /* the offset of the latest time that this node has found in a log */
     bool has_logged_time;
@@ -66,6 +70,7 @@ struct clock_reading {
     int64_t local_ms;      /* the node's own clock, in Unix ms */
     int64_t correction_ms; /* by how much that is ahead of the time that the node uses */
     bool confirmed;
+    bool is_current; /* as in struct clock; implies `confirmed` */
 };
 
 /* This node's knowledge of a peer's clock. All zeros means that it has not been measured. */
@@ -73,6 +78,8 @@ struct peer_clock {
     bool known;
     struct clock_range range;
     struct clock_reading latest;
+    int64_t steady_since_ms; /* time since boot of the first measurement, or of the latest jump */
+    bool is_steady; /* `latest` depends on no measurement that the peer took before that time */
 };
 
 /* `boot_ms` is the monotonic time since boot, and `wall_ms` is the system clock's reading.
@@ -99,8 +106,8 @@ struct clock_reading clock_report(const struct clock *c, int64_t boot_ms);
 void clock_measure(const struct clock *c, struct peer_clock *peer, struct clock_reading reading,
                    int64_t sent_ms, int64_t boot_ms);
 /* Recomputes the median and the trust in it. `peers` has the clocks of all `count` other hosts,
- * measured or not; at most NODE_POSITIONS. */
-void clock_compare(struct clock *c, const struct peer_clock *const *peers, uint32_t count,
+ * measured or not; at most NODE_POSITIONS. Corrects the old measurements that are overruled. */
+void clock_compare(struct clock *c, struct peer_clock *const *peers, uint32_t count,
                    int64_t boot_ms);
 
 #endif
