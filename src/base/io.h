@@ -152,6 +152,8 @@ struct io_ops {
      * keeps running while the machine is suspended. */
     uint64_t (*now)(struct io *);
     int64_t (*wall_ms)(struct io *); /* Unix time in milliseconds; may jump */
+    /* Returns true if the kernel reports that a time service has synchronized that clock. */
+    bool (*wall_is_synchronized)(struct io *);
     uint64_t (*random)(struct io *);
     void (*wake)(struct io *); /* Wakes the event loop. Any thread. */
 
@@ -245,6 +247,10 @@ static inline uint64_t io_now(struct io *io)
 static inline int64_t io_wall_ms(struct io *io)
 {
     return io->ops->wall_ms(io);
+}
+static inline bool io_wall_is_synchronized(struct io *io)
+{
+    return io->ops->wall_is_synchronized(io);
 }
 static inline uint64_t io_random(struct io *io)
 {

@@ -12,6 +12,7 @@
 #include <sys/eventfd.h>
 #include <sys/random.h>
 #include <sys/resource.h>
+#include <sys/timex.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -26,6 +27,13 @@ static uint64_t host_io_now(struct io *io)
 {
     (void)io;
     return host_now();
+}
+
+/* The call changes nothing and needs no privilege, but a sandbox may reject it. */
+static bool host_io_wall_is_synchronized(struct io *)
+{
+    struct timex t = {};
+    return adjtimex(&t) >= 0 && !(t.status & STA_UNSYNC);
 }
 
 static int64_t host_io_wall_ms(struct io *io)
@@ -113,6 +121,7 @@ static void host_io_work(struct io *io, struct io_work *w)
 static const struct io_ops host_io_ops = {
     .now = host_io_now,
     .wall_ms = host_io_wall_ms,
+    .wall_is_synchronized = host_io_wall_is_synchronized,
     .random = host_io_random,
     .wake = host_io_wake,
     .listen = conn_listen,

@@ -15,6 +15,7 @@
 #include "node/loop.h"
 #include "node/groups/repair.h"
 #include "base/array.h"
+#include "node/replica/clock_step.h"
 #include "node/replica/leader_hooks.h"
 #include "node/replica/disk_space.h"
 #include "node/replica/receipts.h"
@@ -202,7 +203,8 @@ static void scratch_trim(struct node *n)
 /* Returns true if work remains for the next iteration. */
 static bool background_turn(struct node *n)
 {
-    bool more = expiry_turn(n);
+    bool more = clock_step_turn(n);
+    more |= expiry_turn(n);
     FEATURE_FOR_EACH (n, f)
         if (f->end_iteration) more |= f->end_iteration(n);
     return more;

@@ -31,6 +31,7 @@ node_sources = files(
   'replica/consistency_check.c',
   'replica/disk_space.c',
   'replica/evaluate.c',
+  'replica/clock_step.c',
   'replica/expire.c',
   'replica/fork.c',
   'replica/group.c',

@@ -12,6 +12,7 @@
 #include "node/db_snapshot/db_snapshot.h"
 #include "node/groups/repair.h"
 #include "redis/command/token_rows.h"
+#include "node/replica/clock_step.h"
 #include "node/replica/log_hooks.h"
 #include "node/replica/background.h"
 #include "node/replica/catch_up.h"
@@ -384,6 +385,7 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     prng_init(&n->random, io_random(io));
     clock_init(&n->clock, (int64_t)(io_now(io) / MS), io_wall_ms(io), n->config.timing.drift_ppm);
     node_begin_event(n);
+    clock_step_init(n);
     n->lifecycle.started_at = n->now;
     n->replicas.key_uses = mem_alloc(sizeof *n->replicas.key_uses);
     access_table_init(n->replicas.key_uses, n->wall_ms, prng_u64(&n->random));
@@ -543,6 +545,7 @@ void node_free(struct node *n)
     scrub_free(n);
     lost_keys_free(n);
     expiry_free(n);
+    clock_step_free(n);
     access_table_deinit(n->replicas.key_uses);
     mem_free(n->replicas.key_uses);
     shadows_free(n);

@@ -118,6 +118,11 @@ uint64_t sweep_due_ms(const struct shard *s)
     return s->sweep.slot || s->sweep.from.size ? 0 : s->sweep.first_ms;
 }
 
+uint64_t sweep_slot_due_ms(const struct shard *s, uint16_t slot)
+{
+    return *hint_of(s, slot);
+}
+
 /* Returns the first slot from `slot` on that may have due rows, or a value >= slot_hi if there is
  * none. */
 static uint16_t next_due_slot(const struct shard *s, uint16_t slot, int64_t now_ms)

@@ -1,4 +1,5 @@
 #include "shard/view.h"
+#include "shard/relative_ends.h"
 #include "base/array.h"
 #include "base/assert.h"
 #include "base/assert_scope.h"
@@ -64,6 +65,19 @@ int64_t view_unix_ms_at(int64_t now_ms, int64_t wall_ms)
     return is_ahead ? wall_ms : now_ms;
 }
 
+void view_note_relative_end(const struct view *v, int64_t ms)
+{
+    relative_ends_note(v->relative_ends, view_ttl_base_ms(v), ms);
+}
+
+/* During a move, new and moved times count from the time of day, and the others from now_ms. */
+int64_t view_ttl_ms(const struct view *v, int64_t ms)
+{
+    int64_t base_ms = relative_ends_is_moving(v->relative_ends) ? view_ttl_base_ms(v) : v->now_ms;
+    if (ms < base_ms) base_ms = v->now_ms;
+    return ms > base_ms ? ms - base_ms : 0;
+}
+
 int64_t view_time_from_unix(const struct view *v, int64_t unix_ms)
 {
     int64_t today_ms = view_unix_ms(v);
@@ -79,6 +93,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->now_ms = now_ms;
     v->wall_ms = 0;
     v->may_lag = false;
+    v->relative_ends = NULL;
     v->lifetime = (struct view_lifetime){.until_ms = INT64_MAX};
     v->keys = 0;
     v->db = 0;

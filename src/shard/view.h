@@ -313,6 +313,7 @@ struct view {
     /* now_ms may be far behind the time of day, because the node doubts wall_ms, or because the
      * group's time stands still until a database snapshot is proposed. */
     bool may_lag;
+    struct relative_ends *relative_ends; /* NULL after view_begin, and once the clock is set. */
     struct view_lifetime lifetime;
     uint8_t db; /* The selected Redis database (redis/command/database.h); 0 after view_begin. */
     uint8_t databases;    /* The number of databases; the maximum after view_begin. */
@@ -645,6 +646,10 @@ static inline int64_t view_ttl_base_ms(const struct view *v)
 {
     return v->may_lag && v->wall_ms > v->now_ms ? v->wall_ms : v->now_ms;
 }
+/* Call it for each relative expiry time `ms` that may be stored (shard/relative_ends.h). */
+void view_note_relative_end(const struct view *v, int64_t ms);
+/* Returns the remaining lifetime of data that expires at `ms`, which is at least 0. */
+int64_t view_ttl_ms(const struct view *v, int64_t ms);
 /* Converts a client's absolute expiry time to the time that the group will have at that moment. The
  * result is `unix_ms` unless the group's time is ahead, and is never lower. */
 int64_t view_time_from_unix(const struct view *v, int64_t unix_ms);

@@ -20,6 +20,7 @@ unit_files = [
   'test_client_bus.c',
   'test_clients.c',
   'test_clock.c',
+  'test_clock_step.c',
   'test_colocation.c',
   'test_commit_ts.c',
   'test_contain.c',

@@ -9,6 +9,7 @@
 #include <sys/mman.h>
 #include <sys/syscall.h>
 #include <sys/time.h>
+#include <sys/timex.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -68,6 +69,14 @@ int gettimeofday(struct timeval *restrict tv, void *restrict zone)
     tv->tv_sec = t.tv_sec;
     tv->tv_usec = t.tv_nsec / 1000;
     return 0;
+}
+
+/* A shifted clock is one that no time service has synchronized. */
+int adjtimex(struct timex *t)
+{
+    if (t->modes) abort();
+    t->status = *offset ? STA_UNSYNC : 0;
+    return *offset ? TIME_ERROR : TIME_OK;
 }
 
 time_t time(time_t *out)

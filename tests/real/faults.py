@@ -761,5 +761,34 @@ def clock_jumps_neither_lose_writes_nor_revive_expired_keys(env):
     c.expect_equal_digests()
 
 
+def check_first_setting(env, behind_s):
+    c = env.cluster(nodes=1)
+    n = c.nodes[0]
+    clock = Clock(env, n)
+    clock.jump(-behind_s)
+    c.up()
+    ends = time.time() + 300
+    expect(n.do("SET", "lock", "v", "NX", "EX", "300") == b"OK")
+    expect(n.do("IDEMPOTENT", "once", "PX", "300000", "INCR", "n") == 1)
+    expect(n.do("SET", "ticket", "v", "EXAT", str(int(time.time()) - 3500)) == b"OK")
+    expect(n.do("EXISTS", "ticket") == 1)
+    clock.jump(0)
+    until(90, "the absolute expiry time passes", lambda: n.do("EXISTS", "ticket") == 0)
+    c.restart_all()
+    at = until(20, "the node serves", lambda: n.do("EXPIRETIME", "lock"))
+    expect(ends - 1 <= at <= time.time() + 301, f"the lock ends at {at} instead of {ends}")
+    expect(n.do("IDEMPOTENT", "once", "PX", "300000", "INCR", "n") == 1)
+
+
+@scenario()
+def a_lock_and_a_token_outlast_the_setting_of_a_clock_in_1970(env):
+    check_first_setting(env, time.time() - 30)
+
+
+@scenario(tag="slow")
+def a_lock_and_a_token_outlast_the_setting_of_a_stale_clock(env):
+    check_first_setting(env, 3600)
+
+
 if __name__ == "__main__":
     sys.exit(main())

@@ -103,6 +103,11 @@ int64_t clock_read(struct clock *c, int64_t boot_ms, int64_t wall_ms)
     return boot_ms + c->offset_ms - clock_correction_ms(c, boot_ms);
 }
 
+void clock_defer_jump(struct clock *c, int64_t boot_ms)
+{
+    c->jumped_at_ms = boot_ms;
+}
+
 /* Nodes learn `known_ms` from each other. The margin keeps rounding errors from adding up. */
 int64_t clock_time_of_day(struct clock *c, int64_t boot_ms, int64_t clock_ms, int64_t known_ms)
 {

@@ -60,6 +60,7 @@ struct clock {
     int64_t logged_offset_ms; /* the offset of the latest time that this node has found in a log */
     bool has_logged_time;
     int64_t resumed_offset_ms; /* the offset of the time of day while the clock is unset */
+    int64_t day_offset_ms;     /* the offset of the node's latest time of day */
     /* The time of day at which the clock stopped being unset. It is CLOCK_NOT_SET_YET until then,
      * and 0 if the clock has been set since the start. */
     int64_t set_at_ms;
@@ -90,6 +91,8 @@ void clock_init(struct clock *c, int64_t boot_ms, int64_t wall_ms, uint32_t drif
 bool clock_has_stepped(const struct clock *c, int64_t boot_ms, int64_t wall_ms);
 /* Returns the time to use for expiry, in Unix ms. */
 int64_t clock_read(struct clock *c, int64_t boot_ms, int64_t wall_ms);
+/* Restarts the wait of a jump that has not been accepted yet. */
+void clock_defer_jump(struct clock *c, int64_t boot_ms);
 /* Returns the time of day, given a result of clock_read. While that is unset, the time continues at
  * full speed from `known_ms`, the latest time of day that the node can derive from its data. */
 int64_t clock_time_of_day(struct clock *c, int64_t boot_ms, int64_t clock_ms, int64_t known_ms);

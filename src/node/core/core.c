@@ -51,11 +51,28 @@ void node_exit_removed(struct node *n, const char *format, ...)
     va_end(args);
 }
 
+/* Begins to move the relative expiry times if the time of day has stepped past the groups' time.
+ * An expiry time before 2020 comes from an unset clock, whichever command has stored it. */
+static void follow_step(struct node *n, int64_t earlier_ms)
+{
+    int64_t from_ms = commit_clock_expiry_ms(&n->commit_clock, earlier_ms, n->now);
+    if (n->wall_ms - from_ms <= CLOCK_STEP_MS || from_ms < 0 || !n->lifecycle.active ||
+        node_is_moving_expiry(n) || node_has_peers(n))
+        return;
+    bool was_unset = clock_is_unset(from_ms) && !clock_is_unset(n->wall_ms);
+    commit_clock_observe_expiry(&n->commit_clock, from_ms, n->now);
+    relative_ends_begin_move(n->replicas.relative_ends, from_ms, n->wall_ms,
+                             was_unset ? CLOCK_SET_MS_MIN : 0);
+}
+
 void node_set_wall_ms(struct node *n, int64_t clock_ms)
 {
+    int64_t earlier_ms = (int64_t)(n->now / MS) + n->clock.day_offset_ms;
     int64_t data_ms = commit_clock_expiry_ms(&n->commit_clock, 0, n->now);
     n->wall_ms = clock_time_of_day(&n->clock, (int64_t)(n->now / MS), clock_ms,
                                    data_ms - n->identity.data_ahead_ms);
+    n->clock.day_offset_ms = n->wall_ms - (int64_t)(n->now / MS);
+    if (n->replicas.relative_ends) follow_step(n, earlier_ms);
 }
 
 int64_t node_clock_offset_ms(const struct node *n)

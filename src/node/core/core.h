@@ -19,6 +19,7 @@
 #include "ring/ring.h"
 #include "store/wal.h"
 #include "shard/access_table.h"
+#include "shard/relative_ends.h"
 
 #define MS   1000000ull /* one millisecond in ns */
 #define TICK (10 * MS)  /* resolution of node and group timers */
@@ -295,10 +296,17 @@ static inline uint16_t node_slot(const struct node *n, struct bytes key)
     return colocation_slot(&n->identity.colocation, key);
 }
 bool node_has_peers(const struct node *n); /* the cluster map lists more than one node */
-/* Returns true if the node's time may be far ahead. Its groups then continue from the time in their
- * logs, because expiry is irreversible and a group's time spreads to the others. */
+/* Returns true while stored expiry times follow a step of the clock (replica/clock_step.h). */
+static inline bool node_is_moving_expiry(const struct node *n)
+{
+    return n->replicas.relative_ends && relative_ends_is_moving(n->replicas.relative_ends);
+}
+/* Returns true if the node's time may be far ahead, or expiry times are moving. Its groups then
+ * continue from the time in their logs, because expiry is irreversible and a group's time spreads
+ * to the others. */
 static inline bool node_doubts_clock(const struct node *n)
 {
+    if (node_is_moving_expiry(n)) return true;
     return clock_is_in_doubt(&n->clock, (int64_t)(n->now / MS)) && node_has_peers(n);
 }
 /* Returns the Unix time in ms that this node may put into a log, or 0 if it doubts its clock. */

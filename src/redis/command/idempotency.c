@@ -202,6 +202,7 @@ static bool completion_begin(struct view *v, struct token_lifetime lifetime, boo
     /* If the time of the group is ahead, a copy may convert the same deadline to a later time. */
     if (lifetime.is_deadline && view_unix_ms(v) != v->now_ms) end_ms += VIEW_TIME_AHEAD_MS_MAX;
     *k = (struct completion){end_ms < last_ms ? end_ms : last_ms, hash, true, owner_of(v)};
+    if (!lifetime.is_deadline || end_ms >= last_ms) view_note_relative_end(v, k->expire_ms);
     return !v->refused;
 }
 

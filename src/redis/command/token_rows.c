@@ -4,6 +4,7 @@
 #include "redis/command/idempotency.h"
 #include "redis/protocol/reply_parse.h"
 #include "shard/lock_table.h"
+#include "shard/relative_ends.h"
 
 /* Flags in a record's version byte. */
 #define WITH_OWNER       0x80 /* an owner follows */
@@ -61,7 +62,8 @@ static bool has_data(const struct completion *k)
            !bytes_equal(k->reply, BYTES("_\r\n"));
 }
 
-void completion_put(struct view *v, struct bytes row, const struct completion *k)
+static void put_rows(struct view *v, struct bytes row, const struct completion *k,
+                     int64_t stored_ms)
 {
     SCOPED_BUF value = {0}, index = {0};
     ASSERT(!k->has_old_index);
@@ -72,9 +74,32 @@ void completion_put(struct view *v, struct bytes row, const struct completion *k
     buf_append_bytes(&value, k->reply);
     view_put(v, row, buf_bytes(&value));
     buf_clear(&value);
-    if (has_data(k)) buf_u64(&value, (uint64_t)view_ttl_base_ms(v));
+    if (has_data(k)) buf_u64(&value, (uint64_t)stored_ms);
     index_key(row, k, &index);
     view_put(v, buf_bytes(&index), buf_bytes(&value));
+}
+
+void completion_put(struct view *v, struct bytes row, const struct completion *k)
+{
+    put_rows(v, row, k, view_ttl_base_ms(v));
+}
+
+void token_move_expiry(struct view *v, struct bytes row)
+{
+    SCOPED_BUF index = {};
+    struct completion k;
+    struct bytes value;
+    if (completion_get(v, row, &k) != VIEW_FOUND || k.has_old_index ||
+        !relative_ends_must_move(v->relative_ends, k.expire_ms))
+        return;
+    SCOPED_BUF reply = buf_copy(k.reply);
+    k.reply = buf_bytes(&reply);
+    index_key(row, &k, &index);
+    if (view_get(v, buf_bytes(&index), &value) != VIEW_FOUND) return;
+    int64_t stored_ms = token_index_parse(buf_bytes(&index), value).stored_ms;
+    view_del(v, buf_bytes(&index));
+    k.expire_ms = relative_ends_move(v->relative_ends, k.expire_ms);
+    put_rows(v, row, &k, stored_ms + relative_ends_step_ms(v->relative_ends));
 }
 
 /* ---- index rows ---- */

@@ -37,6 +37,8 @@ struct completion {
 enum view_result completion_get(struct view *v, struct bytes row, struct completion *k);
 /* Writes the rows of a token that has no index row. */
 void completion_put(struct view *v, struct bytes row, const struct completion *k);
+/* Moves the times of the record `row`, if the view's move requires it (shard/relative_ends.h). */
+void token_move_expiry(struct view *v, struct bytes row);
 
 /* The contents of an index row. A row of release 0.12 has no user and no size. */
 struct token_index {

@@ -173,6 +173,7 @@ static void restore(struct view *v, const struct restore_args *r, struct object 
     int64_t expire_ms = !r->ttl       ? -1
                         : r->absolute ? view_time_from_unix(v, r->ttl)
                                       : view_ttl_base_ms(v) + r->ttl;
+    if (!r->absolute) view_note_relative_end(v, expire_ms);
     uint8_t old_type = o->type;
     object_delete(v, o);
     if (expire_ms < 0 || expire_ms >= view_expiry_ms(v)) {

@@ -104,6 +104,7 @@ static bool parse_time(struct view *v, struct bytes text, const struct expiry *x
     *ms = *ms * x->unit_ms + base;
     if (x->absolute) *ms = view_time_from_unix(v, *ms);
     if (*ms > RDB_FIELD_EXPIRY_MAX_MS) *ms = RDB_FIELD_EXPIRY_MAX_MS;
+    if (!x->absolute) view_note_relative_end(v, *ms);
     return true;
 }
 
@@ -254,8 +255,7 @@ static void ttl(struct view *v, const struct cmd_args *a, int64_t unit_ms, int64
     for (uint32_t i = 0; i < f.count && !v->missed; i++) {
         int64_t ms;
         bool exists = fields_expiry(v, &o, f.v[i], &ms) == VIEW_FOUND;
-        if (exists && !base_ms) ms = expiry_time_to_unix(v, ms);
-        int64_t left = exists && ms > base_ms ? ms - base_ms : 0;
+        int64_t left = !exists ? 0 : base_ms ? view_ttl_ms(v, ms) : expiry_time_to_unix(v, ms);
         reply_i64(out, !exists ? -2 : ms < 0 ? -1 : (left + unit_ms - 1) / unit_ms);
     }
 }

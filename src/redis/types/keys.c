@@ -13,6 +13,7 @@
 #include "redis/types/expiry_time.h"
 #include "redis/types/value_type.h"
 #include "shard/key_layout.h"
+#include "shard/relative_ends.h"
 
 #include <stdio.h>
 
@@ -120,7 +121,10 @@ static void expire(struct view *v, const struct cmd_args *a, struct reply *out, 
     if (__builtin_mul_overflow(when, unit_ms, &when) ||
         __builtin_add_overflow(when, base_ms, &when))
         return reply_errorf(out, ERR_EXPIRE, name);
-    if (!base_ms) when = view_time_from_unix(v, when);
+    if (base_ms)
+        view_note_relative_end(v, when);
+    else
+        when = view_time_from_unix(v, when);
     if (object_get(v, a->v[1], &o) == OBJECT_MISSED) return;
     if (o.type == OBJECT_NONE || !expire_allowed(options, o.expire_ms, when))
         return reply_i64(out, 0);
@@ -161,8 +165,7 @@ static void ttl(struct view *v, const struct cmd_args *a, struct reply *out, int
     if (object_peek(v, a->v[1], &o) == OBJECT_MISSED) return;
     if (o.type == OBJECT_NONE) return reply_i64(out, -2);
     if (o.expire_ms < 0) return reply_i64(out, -1);
-    int64_t ms = base_ms ? o.expire_ms : expiry_time_to_unix(v, o.expire_ms);
-    int64_t left = ms > base_ms ? ms - base_ms : 0;
+    int64_t left = base_ms ? view_ttl_ms(v, o.expire_ms) : expiry_time_to_unix(v, o.expire_ms);
     reply_i64(out, left / unit_ms + (left % unit_ms >= 500));
 }
 
@@ -242,6 +245,7 @@ static bool copy_contents(struct view *v, const struct object *from, const struc
                           struct reply *out)
 {
     struct contents c = {0};
+    relative_ends_note_copy(v->relative_ends, from->slot, to->slot);
     bool staged = staged_copy_run(v, from, to);
     if (staged || from->maps || string_value_size(from) > COMMAND_VALUE_MAX) {
         if (!staged && !collection_copy(v, from, to, out)) return false;
@@ -303,6 +307,7 @@ static bool rename_object(struct view *v, const struct object *from, uint8_t db,
     if (from->objid == 0 || from->slot != to->slot) {
         done = copy_contents(v, from, to, out);
     } else {
+        relative_ends_note_copy(v->relative_ends, from->slot, to->slot);
         left.objid = 0; /* keeps object_delete from discarding the element rows */
         moved.key = to->key;
         /* must come first: a write invalidates borrowed data */

@@ -77,6 +77,7 @@ bool set_options_expiry(const struct view *v, const struct set_options *o, const
         reply_errorf(out, ERR_EXPIRE, command);
         return false;
     }
+    if (relative) view_note_relative_end(v, t);
     *ms = relative ? t : view_time_from_unix(v, t);
     return true;
 }

@@ -51,6 +51,7 @@ struct host {
     uint64_t clock_last; /* the last clock reading, which keeps the clock monotonic */
     int32_t clock_ppm;
     int64_t wall_offset_ms;
+    bool is_unsynchronized;
     struct prng random;
 
     struct list conns;        /* all connections, linked by conn.in_host */

@@ -159,6 +159,11 @@ void world_wall_jump(struct world *w, uint32_t host, int64_t ms)
     w->host[host]->wall_offset_ms += ms;
 }
 
+void world_wall_set_synchronized(struct world *w, uint32_t host, bool synchronized)
+{
+    w->host[host]->is_unsynchronized = !synchronized;
+}
+
 int64_t world_wall_error_ms(const struct world *w, uint32_t host)
 {
     return w->host[host]->wall_offset_ms;
@@ -188,6 +193,11 @@ static int64_t io_wall_sim(struct io *io)
     return WORLD_EPOCH_MS + (int64_t)((h->w->now + h->skew) / MILLISECOND) + h->wall_offset_ms;
 }
 
+static bool io_wall_is_synchronized_sim(struct io *io)
+{
+    return !host_of(io)->is_unsynchronized;
+}
+
 static uint64_t io_random_sim(struct io *io)
 {
     return prng_u64(&host_of(io)->random);
@@ -210,6 +220,7 @@ static void io_loop_stats_sim(struct io *io, struct io_loop_stats *out)
 const struct io_ops world_ops = {
     .now = io_now_sim,
     .wall_ms = io_wall_sim,
+    .wall_is_synchronized = io_wall_is_synchronized_sim,
     .random = io_random_sim,
     .wake = io_wake_sim,
     .listen = net_listen,

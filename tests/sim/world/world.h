@@ -205,6 +205,8 @@ void world_half_close(struct io_conn *c);
 void world_close_with_reset(struct io_conn *c);
 /* Moves the host's wall clock by `ms` milliseconds, forwards or backwards. */
 void world_wall_jump(struct world *w, uint32_t host, int64_t ms);
+/* Sets what the host's kernel reports about that clock. It is synchronized at first. */
+void world_wall_set_synchronized(struct world *w, uint32_t host, bool synchronized);
 /* Returns by how many ms the host's wall clock is ahead of the true time. */
 int64_t world_wall_error_ms(const struct world *w, uint32_t host);
 /* Makes the host's monotonic clock run fast (positive) or slow (negative) by `ppm` parts per

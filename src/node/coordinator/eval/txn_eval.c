@@ -345,6 +345,7 @@ void transaction_advance_time(struct transaction *t)
     const struct node *n = t->node;
     io_set_activity(n->io, t->r->command->name, UINT32_MAX);
     bool trusted = n->clock.trust != CLOCK_UNCONFIRMED;
+    trusted &= !node_is_moving_expiry(n);
     if (trusted && n->wall_ms > t->now_ms && !t->keeps_time) t->now_ms = n->wall_ms;
 }
 
