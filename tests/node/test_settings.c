@@ -1,6 +1,7 @@
 /* Cluster-wide settings: CONFIG SET, GET, RESET and REWRITE on simulated clusters. */
 #include "cluster.h"
 #include "node/core/setting_table.h"
+#include "node/core/settings.h"
 #include "ring/parameters.h"
 
 #include <stdio.h>
@@ -256,5 +257,49 @@ TEST(rewrite_succeeds_unless_a_change_would_be_lost)
     client_check(k, "CONFIG SET timeout 90\r\nCONFIG REWRITE", OK OK);
     client_check(k, "CONFIG SET snapshot-rate 1mb", OK);
     expect_error(k, "CONFIG REWRITE", "for this node only");
+    cluster_deinit(&c);
+}
+
+TEST(a_new_cluster_serves_no_command_before_the_limit_of_its_files)
+{
+    for (uint32_t nodes = 1; nodes <= 3; nodes += 2) {
+        struct cluster c;
+        SCOPED_BUF file = {};
+        struct client *reader[3], *writer[3];
+        parameters_append(&file, BYTES("maxmemory"), BYTES("5000000"));
+        cluster_prepare(&c, nodes, 4, nodes);
+        for (uint32_t i = 0; i < nodes; i++) {
+            c.member[i].config.startup_settings = buf_bytes(&file);
+            cluster_start(&c, i);
+        }
+        cluster_form(&c);
+        for (uint32_t i = 0; i < nodes; i++) {
+            while (!c.member[i].node->group_count)
+                world_run(c.w, world_now(c.w) + 10 * MICROSECOND, nullptr);
+            client_sendf(writer[i] = client_open(&c, i), "SET a 1");
+            client_sendf(reader[i] = client_open(&c, i), "CONFIG GET maxmemory");
+        }
+        client_expect(writer[0], OK);
+        for (uint32_t i = 0; i < nodes; i++)
+            assert_true(c.member[i].node->cluster.settings->cluster.size);
+        for (uint32_t i = 0; i < nodes; i++)
+            client_expect(reader[i], "*2\r\n$9\r\nmaxmemory\r\n$7\r\n5000000\r\n");
+        cluster_deinit(&c);
+    }
+}
+
+TEST(an_edited_limit_does_not_keep_a_node_without_group_0_from_answering)
+{
+    struct cluster c;
+    SCOPED_BUF file = {};
+    cluster_init(&c, 3, 1, 3);
+    cluster_run(&c, 2000);
+    for (uint32_t i = 0; i < 3; i++) cluster_kill(&c, i);
+    parameters_append(&file, BYTES("maxmemory"), BYTES("5000000"));
+    c.member[0].config.startup_settings = buf_bytes(&file);
+    cluster_start(&c, 0);
+    cluster_run(&c, 10);
+    client_check(client_open(&c, 0), "CONFIG GET maxmemory",
+                 "*2\r\n$9\r\nmaxmemory\r\n$1\r\n0\r\n");
     cluster_deinit(&c);
 }

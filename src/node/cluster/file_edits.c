@@ -36,6 +36,7 @@ struct file_edits {
     bool users_are_pending, settings_are_pending;
     uint64_t users_epoch; /* of the map with the pending edit; 0: not accepted yet */
     uint64_t start_epoch; /* of group 0's map after this node's start; 0: not known yet */
+    bool founds;
     bool is_sending, has_warned, has_checked_settings;
     uint64_t retry_at;
 };
@@ -218,6 +219,7 @@ bool file_edits_start(struct node *n, bool founds, char *error, size_t error_siz
     }
     replace(&e->start_users, buf_bytes(&e->recorded.users));
     e->has_checked_users = !e->has_users_file && !e->users_are_pending;
+    e->founds = founds;
     if (!e->has_record && founds) buf_clear(&e->recorded.settings);
     if (!e->has_record || e->has_cluster_users) n->cluster.map.dirty = true;
     e->has_checked_settings = !e->present.settings.size || n->config.lanes.self.index;
@@ -503,9 +505,22 @@ static void record_settings(struct node *n)
 static void on_settings_reply(void *ctx, struct parsed_reply result)
 {
     struct node *n = ctx;
-    if (!end_sending(n, result)) return;
+    struct parsed_reply epoch;
+    if (!end_sending(n, result) || !reply_parse_next(&result, &epoch)) return;
+    n->access.edits->start_epoch = (uint64_t)epoch.number;
     record_settings(n);
     n->access.edits->has_checked_settings = true; /* this node's map may not have them yet */
+}
+
+uint64_t file_edits_settings_epoch(const struct node *n)
+{
+    const struct file_edits *e = n->access.edits;
+    return e->settings_are_pending ? UINT64_MAX : e->start_epoch;
+}
+
+bool file_edits_found_cluster(const struct node *n)
+{
+    return n->access.edits->founds;
 }
 
 void file_edits_put_origin(struct buf *list, struct parameter p)

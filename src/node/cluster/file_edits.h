@@ -31,6 +31,10 @@ void file_edits_init(struct node *n, const struct bytes *users);
 /* Call file_edits_tick in each tick in which there is work and the map is confirmed. */
 [[nodiscard]] bool file_edits_have_work(const struct node *n);
 void file_edits_tick(struct node *n);
+/* Returns the epoch of a map that has the settings of this start. That is 0 if the start has
+ * changed none, and UINT64_MAX while group 0 has not accepted them. */
+uint64_t file_edits_settings_epoch(const struct node *n);
+[[nodiscard]] bool file_edits_found_cluster(const struct node *n); /* `founds` of this start */
 void file_edits_free(struct node *n);
 
 /* Append and load the record (docs/internals/formats.md). A damaged one is ignored. */

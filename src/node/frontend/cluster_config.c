@@ -13,11 +13,13 @@
  * FEED CREATE and FEED DROP take effect in steps. Group 0 accepts them with the id of the feed. The
  * request then only polls that feed, and never repeats its change. */
 #include "node/frontend/server_commands.h"
+#include "node/cluster/file_edits.h"
 #include "node/core/rtt.h"
 
 #define RETRY_DELAY_NS      (20 * MS)
 #define STEP_TIMEOUT_MIN_NS (500 * MS)
 #define HOLD_NS             (1000 * MS) /* see cluster_config_admit */
+#define EDIT_HOLD_NS        (3000 * MS) /* see has_start_settings */
 
 static void finish(struct request *r)
 {
@@ -183,8 +185,27 @@ void cluster_config_admit(struct client *c)
     node_schedule_tick(n, until);
 }
 
+/* After a restart the wait is bounded, because the other groups serve without group 0 (G4). */
+static bool has_start_settings(struct node *n)
+{
+    uint64_t epoch = file_edits_settings_epoch(n);
+    if (!epoch || (n->ring.epoch >= epoch && all_nodes_have_epoch(n, epoch))) return true;
+    return !file_edits_found_cluster(n) && node_due(n, n->lifecycle.started_at + EDIT_HOLD_NS);
+}
+
+bool cluster_config_holds(struct node *n, const struct command *cmd)
+{
+    if (n->clients.has_start_settings || has_start_settings(n)) return false;
+    return !(cmd->flags & CMD_LOCAL) || cmd->kind == CMD_IS_EXEC || cmd->kind == CMD_IS_TRACE ||
+           cmd->traits & CMD_SHOWS_SETTINGS;
+}
+
 void cluster_config_end_iteration(struct node *n)
 {
+    if (!n->clients.has_start_settings && has_start_settings(n)) {
+        n->clients.has_start_settings = true;
+        if (n->clients.postponed_count) node_schedule_tick(n, 0); /* resumes them */
+    }
     note_stall(n);
     script_follow_map(n);
     LIST_FOR_EACH_SAFE (struct request, r, &n->frontend.setting_changes, link) {

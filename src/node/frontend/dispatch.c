@@ -288,13 +288,20 @@ static bool runs_pausable_write(struct client *c, const struct command *cmd,
     return multi_count(c) < 0 && dispatch_is_pausable_write(c->node, cmd, a);
 }
 
-/* A node that has not joined, or that lacks a majority, holds writes back for an unknown time. They
+static inline bool is_held(struct client *c, const struct command *cmd, const struct cmd_args *a)
+{
+    struct node *n = c->node;
+    return (n->clients.writes_held && runs_pausable_write(c, cmd, a)) ||
+           (!n->clients.has_start_settings && cluster_config_holds(n, cmd));
+}
+
+/* A node that has not joined, or that lacks a majority, holds commands for an unknown time. They
  * get the deadline of a request. Returns true if it has written an error. */
 static bool reject_if_held_too_long(struct client *c, const struct command *cmd,
                                     const struct cmd_args *a, struct reply *out)
 {
     struct node *n = c->node;
-    if (!n->clients.writes_held || !runs_pausable_write(c, cmd, a)) return false;
+    if (!is_held(c, cmd, a)) return false;
     bool is_late = order_is_late(&c->order, c->replies.seq + c->replies.count);
     if (!is_late && !node_due(n, client_next_deadline(c).at + HELD_WRITE_MARGIN)) return false;
     reply_fail(out, FAILURE_NO_LEADER);
@@ -310,7 +317,7 @@ static bool must_pause(struct client *c, const struct command *cmd, const struct
     uint32_t flags = exec ? multi_flags(c) : cmd->flags;
     bool is_pause = n->now < n->clients.pause_until;
     bool paused = (is_pause && n->clients.pause_all && !(cmd->flags & CMD_NOPAUSE)) ||
-                  ((is_pause || n->clients.writes_held) && runs_pausable_write(c, cmd, a));
+                  (is_pause && runs_pausable_write(c, cmd, a)) || is_held(c, cmd, a);
     bool runs = exec || multi_count(c) < 0; /* otherwise the command is only queued */
     if (runs && paused)
         client_stall(c, CLIENT_WAIT_PAUSE);

@@ -194,6 +194,9 @@ struct node_name cluster_node_name(const struct node *n, uint16_t id);
 /* Runs at the end of each event loop iteration to advance pending changes of cluster-wide settings.
  * Sends each change to group 0, which stores the settings, and replies to the client once all
  * reachable nodes have it. */
+/* Returns true if the command must wait until the cluster has the settings of this node's files,
+ * such as maxmemory (cluster/file_edits.h). */
+[[nodiscard]] bool cluster_config_holds(struct node *n, const struct command *cmd);
 void cluster_config_end_iteration(struct node *n);
 /* Returns true for SCRIPT FLUSH and for the FUNCTION subcommands that change a library. */
 static inline bool cluster_config_is_code_change(const struct command *cmd)

@@ -53,6 +53,7 @@ enum cmd_trait {
     CMD_FORGETS_REPLIES = 1 << 27,
 
     CMD_OPENS_TRANSACTION = 1 << 28, /* the rest of the transaction needs the same connection */
+    CMD_SHOWS_SETTINGS = 1 << 29,    /* it waits for the settings of the node's start */
 };
 
 /* The key specifications (key_spec.h). By default, a command reads its keys, or reads and changes
