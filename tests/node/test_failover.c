@@ -824,3 +824,38 @@ TEST(a_refused_write_does_not_overtake_a_large_reply)
     expect_prefix(f.k, "-ERR the idempotency token has expired");
     cluster_deinit(&f.c);
 }
+
+/* After a close, a library would send the INCR again. With one replica each, the group of b and
+ * the functions are lost, and the group of the counter is not. */
+TEST(a_failure_behind_a_write_of_its_pipeline_gets_an_error_and_no_close)
+{
+    static const char *const failing[][2] = {{"EVAL return(redis.call([[incr]],KEYS[1])) 1 b", ""},
+                                             {"FCALL unknown 1 b", ""},
+                                             {"MULTI\r\nINCR b\r\nEXEC", "+OK\r\n" QUEUED},
+                                             {"BLPOP b 1", ""}};
+    for (size_t i = 0; i < COUNT_OF(failing); i++) {
+        struct cluster c;
+        cluster_init(&c, 2, 2, 1);
+        uint32_t lost = cluster_leader(&c, 0);
+        assert_int_equal(cluster_leader(&c, 1), !lost);
+        struct client *whole = client_open(&c, !lost), *parts = client_open(&c, !lost),
+                      *alone = client_open(&c, !lost);
+        client_check(alone, "INCR {a}alone\r\nPING", ":1\r\n+PONG\r\n");
+        cluster_kill(&c, lost);
+        cluster_run(&c, 3000);
+        client_sendf(alone, "%s", failing[i][0]);
+        client_sendf(whole, "INCR {a}whole\r\n%s", failing[i][0]);
+        client_check(parts, "INCR {a}parts\r\nPING", ":1\r\n+PONG\r\n");
+        client_sendf(parts, "%s", failing[i][0]);
+        cluster_run(&c, 13000);
+        assert_null(alone->conn);
+        client_expect(whole, ":1\r\n");
+        struct client *both[] = {whole, parts};
+        for (size_t j = 0; j < COUNT_OF(both); j++) {
+            assert_non_null(both[j]->conn);
+            client_expect(both[j], failing[i][1]);
+            expect_prefix(both[j], "-CLUSTERDOWN");
+        }
+        cluster_deinit(&c);
+    }
+}

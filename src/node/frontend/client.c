@@ -67,6 +67,7 @@ static bool closes_on_failure(struct client *c, const struct queued_reply *a, en
     if (!cmd || !failure_closes_connection(why)) return false;
     /* Libraries take a close for a changed key, or resend the transaction without its WATCH. */
     if (c->replies.seq < c->watched_exec_end) return false;
+    if (why != FAILURE_POP_ABANDONED && wind_down_follows_write(c, c->replies.seq)) return false;
     c->in_doubt = cmd->flags & CMD_SCRIPT || cmd->kind == CMD_IS_EXEC || cmd->blocks_on;
     return c->in_doubt;
 }
@@ -426,6 +427,14 @@ static bool parse_next(struct client *c)
     return size;
 }
 
+/* Call after the dispatch of a command that may write. */
+static void note_write(struct client *c, bool taken)
+{
+    c->input.pipelines |= !c->multi && window_has_more(c);
+    if (taken && !c->input.first_write_end && (!c->multi || multi_count(c) < 0))
+        c->input.first_write_end = c->replies.seq + c->replies.count;
+}
+
 /* Dispatches commands until the client must wait or yield. Returns the bytes that it has consumed.
  */
 static size_t dispatch_input(struct client *c, struct bytes in)
@@ -452,9 +461,9 @@ static size_t dispatch_input(struct client *c, struct bytes in)
         }
         bool taken = !c->args.count || dispatch_command(c, w.command);
         c->closing |= taken && is_last;
-        if (!c->input.pipelines && window_has_more(c) && w.command && !c->multi)
-            c->input.pipelines =
-                w.command->flags & (CMD_WRITE | CMD_SCRIPT) || w.command->kind == CMD_IS_EXEC;
+        if (w.command &&
+            (w.command->flags & (CMD_WRITE | CMD_SCRIPT) || w.command->kind == CMD_IS_EXEC))
+            note_write(c, taken);
         if (taken)
             c->requests.held_since = c->requests.began_at = 0;
         else if (!c->requests.held_since)

@@ -11,6 +11,7 @@
  * fetch, or while the node cannot be sure that its map is current. "Function not found" is returned
  * only after a fresh fetch. */
 #include "node/frontend/server_commands.h"
+#include "node/frontend/wind_down.h"
 #include "base/array.h"
 #include "base/mem.h"
 #include "node/core/rtt.h"
@@ -393,6 +394,16 @@ bool script_may_write(struct node *n, const struct command *cmd, const struct cm
     return !(head.flags & SCRIPT_NO_WRITES);
 }
 
+/* The choice is that of closes_on_failure in client.c. */
+static void fail_without_group_0(struct client *c)
+{
+    struct reply out = client_reply_writer(c);
+    if (c->watch_count || wind_down_follows_write(c, c->replies.seq + c->replies.count))
+        reply_fail(&out, FAILURE_NO_LEADER);
+    else
+        c->closing = true;
+}
+
 enum resolve_result script_resolve(struct client *c, const struct command *cmd, struct cmd_args *a)
 {
     struct node *n = c->node;
@@ -407,8 +418,7 @@ enum resolve_result script_resolve(struct client *c, const struct command *cmd, 
     case CMD_IS_EXEC: resolved = await_libraries(c, false); break;
     default: return RESOLVE_READY;
     }
-    if (resolved == RESOLVE_REJECTED)
-        c->closing = true; /* group 0 is unavailable; see closes_on_failure in client.c */
+    if (resolved == RESOLVE_REJECTED) fail_without_group_0(c);
     if (resolved != RESOLVE_STALLED) script_reset_lookup(c);
     return resolved;
 }

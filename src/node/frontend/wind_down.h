@@ -14,15 +14,25 @@
 /* Input that pauses this long has ended. */
 constexpr uint64_t WIND_DOWN_QUIET_NS = 200 * MS;
 
-/* Call with the size of the client's unconsumed input. */
-static inline void wind_down_on_input(struct client *c, size_t size)
-{
-    if (c->in_bytes + size > c->input.seen_end) c->input.arrived_at = c->node->now;
-    c->input.seen_end = c->in_bytes + size;
-}
 static inline bool wind_down_input_has_paused(const struct client *c)
 {
     return c->node->now >= c->input.arrived_at + WIND_DOWN_QUIET_NS;
+}
+/* Call with the size of the client's unconsumed input. A long pipeline may arrive in parts, between
+ * which the node has answered everything. */
+static inline void wind_down_on_input(struct client *c, size_t size)
+{
+    bool is_idle = !c->replies.count && c->in_bytes == c->input.seen_end;
+    if (is_idle && (!c->input.pipelines || wind_down_input_has_paused(c)))
+        c->input.first_write_end = 0;
+    if (c->in_bytes + size > c->input.seen_end) c->input.arrived_at = c->node->now;
+    c->input.seen_end = c->in_bytes + size;
+}
+/* Returns true if a close in place of the reply `seq` could make a library repeat an earlier write.
+ */
+static inline bool wind_down_follows_write(const struct client *c, uint64_t seq)
+{
+    return c->input.first_write_end && c->input.first_write_end <= seq;
 }
 /* Returns true if the connection closes once its current pipeline has been answered. */
 static inline bool wind_down_is_active(const struct client *c)

@@ -235,8 +235,10 @@ struct client {
     struct {                 /* frontend/wind_down.h */
         uint64_t seen_end;   /* an offset among all bytes of the connection */
         uint64_t arrived_at; /* when it was reached */
-        bool pipelines;      /* more input has once followed a command that may write */
-        bool winds_down;     /* because the node stops */
+        /* Follows the number of the first command in its current pipeline that may write; or 0. */
+        uint64_t first_write_end;
+        bool pipelines;  /* more input has once followed a command that may write */
+        bool winds_down; /* because the node stops */
     } input;
 };
 
