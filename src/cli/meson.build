@@ -3,7 +3,7 @@ cli_sources = files(
   'admin/diagram.c', 'admin/status.c', 'admin/status_erasure.c', 'admin/status_parse.c', 'admin/trace_diagram.c',
   'client.c',
   'local/cluster.c', 'local/cluster_secure.c', 'local/process.c', 'options.c', 'progress.c',
-  'request.c', 'retry_client.c', 'server/addresses.c', 'server/cgroup.c',
+  'request.c', 'retry_client.c', 'scratch_dir.c', 'server/addresses.c', 'server/cgroup.c',
   'server/config.c', 'server/ambiguity.c', 'server/directives.c', 'server/redis_conf.c', 'server/logger.c', 'suggest.c',
   'table.c', 'terminal.c')
 cli_dependencies = [base_dep, reply_parse_dep, jansson, ssl, crypto, utf8proc]
@@ -21,7 +21,6 @@ cli_main = files(
   'server/fetch.c', 'server/lanes.c', 'server/supervisor.c')
 cli_main += files('server/file_system.c', 'server/restore_dir.c')
 cli_main += files('server/recover_dir.c', 'server/store_open.c')
-cli_main += files('scratch_dir.c')
 cli_main += files('doctor/bundle.c', 'doctor/collect.c', 'doctor/doctor_cmd.c', 'doctor/report.c',
   'doctor/survey.c')
 cli_main += files('lock_cmd.c', 'importer.c')

@@ -2111,6 +2111,31 @@ TEST(a_dropped_key_is_also_found_after_a_restart)
     stop(&t);
 }
 
+TEST(a_follower_offers_no_log_while_it_shuns_a_member_with_another_history)
+{
+    struct fixture t;
+    struct log_offer offer;
+    start(&t, 3, 1, 3);
+    write_keys(&t, 5);
+    cluster_run(&t.c, 1000);
+    uint32_t follower = cluster_other(&t.c, 0), other = 3 - follower - cluster_leader(&t.c, 0);
+    struct node *n = t.c.member[follower].node;
+    struct group *g = group_find(n, 0);
+    assert_true(logs_describe(backup_of(n), 0, &offer));
+    /* The sender claims that an entry of a later ballot was chosen at the first position. */
+    struct paxos_message m = {.type = PAXOS_NACK,
+                              .from = group_replica_on(g, (uint16_t)(other + 1)),
+                              .to = g->replica,
+                              .config = g->config_id.position,
+                              .turn = {1, paxos_promised(g->px) + paxos_ballot_make(1, 0)}};
+    world_enter(t.c.w, follower);
+    group_step(g, &(struct paxos_event){.type = PAXOS_EV_MESSAGE, .message = &m});
+    world_leave(t.c.w, follower);
+    assert_true(paxos_shuns(g->px, m.from) && !paxos_is_forked(g->px));
+    assert_false(logs_describe(backup_of(n), 0, &offer));
+    stop(&t);
+}
+
 TEST(a_fork_resumes_the_backup_if_the_key_of_its_newest_index_is_lost)
 {
     struct fixture t;
