@@ -5,7 +5,8 @@
 
 #include "features/backup/archive/catalog.h"
 #include "object_store/object_memory.h"
-#include "ext/recover/recovery.h"
+#include "cli/scratch_dir.h"
+#include "ext/recover/remnant.h"
 #include "base/mem.h"
 #include "base/prng.h"
 #include "node/core/settings.h"
@@ -541,6 +542,63 @@ static void lose_record_after_snapshot(uint32_t ms)
 TEST(the_log_from_before_a_snapshot_is_not_applied_over_its_rows, CI)
 {
     for (uint32_t ms = 0; ms < 8; ms += 2) lose_record_after_snapshot(ms);
+}
+
+/* Merges group 2 into group 1 and runs `command`. The store then lacks the flush of that merge. */
+static void lose_flush_of_merge(struct bank *b, const char *command)
+{
+    struct member *m = &b->c.member[0];
+    struct engine_mem_disk *unmerged = nullptr;
+    const struct group *left = group_find(m->node, 1);
+    client_sendf(client_open(&b->c, 0), "SYNOD GROUP MERGE 1");
+    for (uint32_t ms = 0; left->shard->slot_hi != SLOT_COUNT; ms++) {
+        assert_true(ms < 5000);
+        engine_mem_disk_free(unmerged);
+        unmerged = engine_mem_disk_copy(m->disk);
+        cluster_run(&b->c, 1);
+    }
+    client_check(client_open(&b->c, 0), command, "+OK\r\n");
+    cluster_kill(&b->c, 0);
+    engine_mem_disk_free(m->disk);
+    m->disk = unmerged;
+}
+
+/* The key "a" is in a slot of group 2. A remnant needs RocksDB, so an empty store stands for that
+ * slot's unreadable rows. */
+TEST(a_damaged_slot_gets_the_writes_after_an_unflushed_merge)
+{
+    struct bank *b = bank_open(1, 1, 3, false, 1u << 20);
+    struct recovery_plan plan;
+    struct replay_result result;
+    struct scratch_dir dir;
+    SCOPED_BUF losses = {}, key = {}, value = {};
+    uint16_t slot = slot_of(BYTES("a"));
+    client_check(client_open(&b->c, 0), "SET a before", "+OK\r\n");
+    lose_flush_of_merge(b, "SET a after");
+    keys_meta(&key, slot, 0, BYTES("a"));
+    uint8_t lo[2], hi[2];
+    be16_put(lo, slot), be16_put(hi, slot + 1);
+    assert_true(engine_mem_corrupt(b->c.member[0].disk, bytes_of(lo, 2), bytes_of(hi, 2)));
+    destroy(b, 1);
+    struct recovery_input input = {b->survivor, 1, .salvages = true, .mixes_times = true};
+    assert_true(recovery_plan(&input, &plan, result.error, sizeof result.error));
+    assert_int_equal(remnant_source(&plan, slot)->record.group, 2);
+    assert_true(scratch_dir_create(&dir));
+    struct engine_rocks_options rocks = {.path = dir.path, .small_reserve = true};
+    engine_close(b->survivor[0]->engine);
+    b->survivor[0]->engine = engine_rocks_open(&rocks, result.error, sizeof result.error);
+    assert_non_null(b->survivor[0]->engine);
+    struct engine_mem_disk *disk = engine_mem_disk_new();
+    struct engine *e = engine_mem_open(disk);
+    if (!remnant_replay(&plan, (struct replay_options){.engine = e}, &result, &losses))
+        fail_msg("%s", result.error);
+    assert_int_equal(engine_get(e, buf_bytes(&key), true, &value), ENGINE_FOUND);
+    assert_non_null(memmem(value.data, value.size, "after", strlen("after")));
+    engine_close(e);
+    engine_mem_disk_free(disk);
+    recovery_plan_deinit(&plan);
+    bank_close(b);
+    scratch_dir_remove(&dir);
 }
 
 static void damage_marker(void *ctx, const char *name, struct bytes contents)
