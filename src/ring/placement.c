@@ -142,6 +142,13 @@ static bool is_voter(const struct placement_group *g, uint16_t node)
     return false;
 }
 
+bool plan_voter_is_empty(const struct placement_group *g, uint16_t node)
+{
+    for (size_t i = 0; i < g->count; i++)
+        if (g->node[i] == node) return g->empty >> i & 1;
+    return false;
+}
+
 bool plan_replica_is_new(const struct plan *pl, uint32_t replica)
 {
     return !is_voter(&pl->in->groups[plan_replica_group(replica)],
@@ -528,9 +535,9 @@ static void keep(struct plan *pl, bool caps_heavy)
 /* ---- 2. trim ---- */
 
 /* Chooses a replica on an active node to remove, within `zone` or in any zone (SHARES_NONE). It
- * prefers a replica in a crowded zone, then one that is not the leader, then the one on the fullest
- * node. A held leader counts instead of the present one (R11). Returns the replica's index, or the
- * group's replica count if there is none. */
+ * prefers an empty voter (R13), then a replica in a crowded zone, then one that is not the leader,
+ * then the one on the fullest node. A held leader counts instead of the present one (R11). Returns
+ * the replica's index, or the group's replica count if there is none. */
 static uint32_t replica_to_remove(const struct plan *pl, uint32_t g, uint16_t zone)
 {
     const struct plan_group *group = &pl->group[g];
@@ -543,6 +550,7 @@ static uint32_t replica_to_remove(const struct plan *pl, uint32_t g, uint16_t zo
         uint16_t p = pl->replica_place[plan_replica_of(g, i)];
         if (zone != SHARES_NONE && pl->zone_of[p] != zone) continue;
         if (zone == SHARES_NONE && !group->down && is_last_at_home(pl, g, i)) continue;
+        if (plan_voter_is_empty(now, node_at(pl, p)->id)) return i;
         unsigned crowd = replicas_in_zone(pl, g, pl->zone_of[p]);
         if (crowd <= group->spread) crowd = 0;
         bool leads = node_at(pl, p)->id == leader;

@@ -58,6 +58,8 @@
  * R12. R6 moves no voter of a group that has had PLACEMENT_BALANCE_MOVES_MAX moves for balance. The
  *     caller carries out only a part of each plan, and successive plans can undo each other's
  *     parts. This rule ends any such cycle.
+ * R13. R6 moves no voter of a group that has an empty voter. If that group has too many voters, the
+ *     empty ones go before the others on active nodes.
  *
  * Weight. A group's weight combines its fraction of the total size, its fraction of the total load,
  * and an equal amount per group, in the ratio that the options give. All weights sum to
@@ -123,7 +125,8 @@ struct placement_group {
     uint64_t disk_bytes;                   /* the space that a new replica needs (R10) */
     bool replicas_held;                    /* see R11 */
     uint16_t held_leader;                  /* node id, or 0 */
-    uint8_t balance_moves;                 /* since the cluster last changed (R12) */
+    uint8_t empty;         /* bit i is set if node[i] is up, but has no usable replica (R13) */
+    uint8_t balance_moves; /* since the cluster last changed (R12) */
 };
 
 struct placement_options {

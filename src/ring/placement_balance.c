@@ -112,7 +112,7 @@ static bool may_move(const struct plan *pl, uint32_t replica)
     uint32_t g = plan_replica_group(replica);
     const struct placement_group *now = &pl->in->groups[g];
     uint16_t node = pl->in->nodes[pl->node_of[pl->replica_place[replica]]].id;
-    bool stays = pl->sum->repair_blocked || pl->group[g].down || now->replicas_held ||
+    bool stays = pl->sum->repair_blocked || pl->group[g].down || now->replicas_held || now->empty ||
                  node == now->held_leader || now->balance_moves >= PLACEMENT_BALANCE_MOVES_MAX;
     return !stays || plan_replica_is_new(pl, replica);
 }

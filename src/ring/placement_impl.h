@@ -167,6 +167,8 @@ void plan_rebalance_all(struct plan *pl, bool (*rebalance)(struct plan *pl, uint
  * share, in thousandths. */
 uint32_t plan_imbalance(const struct plan *pl);
 
+/* Returns true if the node has an empty voter of the group (R13). */
+bool plan_voter_is_empty(const struct placement_group *g, uint16_t node);
 /* Returns the number of further voters that the group can lose and still have a majority. It is
  * negative if the group has none, and so cannot change its members. */
 int plan_spare_voters(const struct placement_input *in, const struct placement_group *g);

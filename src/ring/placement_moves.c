@@ -154,8 +154,8 @@ static void occupy(struct moves *m, const struct placement_move *move)
         if (host[i] < m->in->node_count && (i == 0 || host[i] != host[0])) m->busy[host[i]]++;
 }
 
-/* Rates the removal of a voter: dead is best, then down, then draining, then active. Among equals
- * the leader comes last. */
+/* Rates the removal of a voter: dead is best, then down or empty, then draining, then active. Among
+ * equals the leader comes last. */
 static int drop_value(const struct placement_input *in, const struct placement_group *g,
                       uint16_t id)
 {
@@ -163,7 +163,8 @@ static int drop_value(const struct placement_input *in, const struct placement_g
                                     [PLACEMENT_DOWN] = 6,
                                     [PLACEMENT_DRAINING] = 4,
                                     [PLACEMENT_ACTIVE] = 2};
-    return id ? order[role_of(in, id)] + (id != g->leader) : 0;
+    enum placement_role role = plan_voter_is_empty(g, id) ? PLACEMENT_DOWN : role_of(in, id);
+    return id ? order[role] + (id != g->leader) : 0;
 }
 
 /* The search for one group's next move. */
