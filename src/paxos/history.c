@@ -86,6 +86,12 @@ bool paxos_shuns(const struct paxos *px, uint16_t replica)
     return replica && foreign_index(px, replica) >= 0;
 }
 
+/* A later turn hides a difference until the leader has raised its ballot above that turn's. */
+bool paxos_shares_history(const struct paxos *px, paxos_ballot ballot)
+{
+    return !px->forked && px->backed_ballot == ballot && px->turn.origin <= ballot;
+}
+
 /* Stops following and waiting for a replica that has another history. */
 static void shun(struct step_ctx *t, uint16_t replica, bool has_entry)
 {

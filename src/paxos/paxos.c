@@ -294,6 +294,11 @@ void paxos_doubt_log(struct paxos *px, uint64_t until)
     px->highest_seen += paxos_ballot_make(FORGOTTEN_ROUNDS_MAX, 0);
 }
 
+bool paxos_doubts_log(const struct paxos *px, uint64_t now)
+{
+    return now < px->doubt_until;
+}
+
 void paxos_install_begin(struct paxos *px, const struct paxos_sink *sink)
 {
     struct step_ctx t = {px, sink, 0, 0};

@@ -515,6 +515,12 @@ struct paxos_id paxos_config_id(const struct paxos *px);
 bool paxos_is_voter(const struct paxos *px);
 bool paxos_installing(const struct paxos *px);
 bool paxos_is_forked(const struct paxos *px); /* PAXOS_FX_FORKED has been emitted */
+/* Returns true while this replica's vote counts only if every voter takes part (paxos_doubt_log).
+ */
+[[nodiscard]] bool paxos_doubts_log(const struct paxos *px, uint64_t now);
+/* Returns true if this replica has compared its history with that of the leader of `ballot`, and
+ * has found no difference (rule P23). Only then do their positions denote the same entries. */
+[[nodiscard]] bool paxos_shares_history(const struct paxos *px, paxos_ballot ballot);
 /* Returns true if this replica ignores `replica`, because its last messages have shown another
  * history (rule P23). */
 bool paxos_shuns(const struct paxos *px, uint16_t replica);

@@ -94,6 +94,7 @@ struct group_peer {
     uint16_t replica; /* last reported replica id; 0: the node has no replica */
     uint64_t chosen, applied, flushed, log_first, reported_at;
     struct wire_transfer transfer; /* the snapshot that it reported to be receiving */
+    paxos_ballot ballot;           /* with which it reported to lead, or 0 */
     bool leads;                    /* it reported that it serves the group as leader */
     bool has_lease;                /* it reported a valid lease, so no other leader exists */
     bool suspect;                  /* it reported that its data is unreliable */
@@ -152,6 +153,7 @@ struct group_availability { /* as of the last scan of cluster/availability.c */
     uint16_t leader;        /* the last node that served the group; 0: none yet */
     bool unavailable;       /* the outage was logged */
     uint64_t lost_at;       /* node time in ns since which no node serves the group; 0: one does */
+    uint64_t empty_since;   /* likewise, since which some voter is empty; 0: none is */
 };
 
 #define GROUP_ID_UNUSED UINT32_MAX

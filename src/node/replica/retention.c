@@ -99,6 +99,7 @@ void group_peer_state(struct group *g, uint16_t node, const struct wire_state *s
     gp->log_first = s->log_first;
     gp->transfer = s->transfer;
     gp->leads = s->leads;
+    gp->ballot = s->ballot;
     gp->has_lease = s->has_lease;
     gp->suspect = s->suspect;
     gp->lacks_only_lost = s->lacks_only_lost;
@@ -110,7 +111,7 @@ void group_peer_state(struct group *g, uint16_t node, const struct wire_state *s
 /* The leader's STATE frame echoes one of this node's heartbeats, so it was built after that
  * heartbeat was sent. A replica that has applied the reported position is therefore no staler than
  * the heartbeat. The leader must have held its lease, because a deposed leader does not know the
- * group's progress. */
+ * group's progress. The positions of a lost history prove nothing (replica/fork.h). */
 uint64_t group_staleness(struct group *g)
 {
     struct node *n = g->node;
@@ -120,6 +121,7 @@ uint64_t group_staleness(struct group *g)
     if (g->leading) return 0;
     if (!gp || !gp->has_lease || !g->shard || g->shard->witness || g->shard->applied < gp->applied)
         return UINT64_MAX;
+    if (!paxos_shares_history(g->px, gp->ballot)) return UINT64_MAX;
     uint64_t valid_at = node_peer(n, leader)->state_valid_at;
     return valid_at && valid_at <= n->now ? n->now - valid_at : UINT64_MAX;
 }
