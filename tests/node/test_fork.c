@@ -1,10 +1,14 @@
 /* A disk that loses its last writes in a power cut (docs/internals/paxos.md, P22 and P23). */
+#define client node_client /* cluster.h has its own struct client */
+#include "node/cluster/cluster.h"
+#undef client
 #include "remedy.h"
 
 #include "base/array.h"
 #include "node/cluster/stop_check.h"
 #include "node/groups/groups.h"
 #include "node/replica/fork.h"
+#include "node/replica/read_index.h"
 
 #define OK "+OK\r\n"
 
@@ -301,13 +305,93 @@ TEST(a_returning_node_does_not_stop_a_rolled_back_one_with_which_the_majority_ha
     }
 }
 
-static bool doctor_says(struct cluster *c, uint32_t node, const char *words)
+static bool reply_has(struct cluster *c, uint32_t node, const char *command, const char *words)
 {
     SCOPED_BUF reply = {};
     struct client *k = client_open(c, node);
-    client_sendf(k, "SYNOD STATUS FINDINGS");
+    client_sendf(k, "%s", command);
     struct bytes text = client_reply(k, &reply);
     return memmem(text.data, text.size, words, strlen(words));
+}
+
+static bool doctor_says(struct cluster *c, uint32_t node, const char *words)
+{
+    return reply_has(c, node, "SYNOD STATUS FINDINGS", words);
+}
+
+static bool status_says(struct cluster *c, uint32_t node, const char *words)
+{
+    return reply_has(c, node, "SYNOD STATUS", words);
+}
+
+REMEDY(POWER_CUT_WAIT, every_node_names_the_wait_after_a_power_cut)
+{
+    start(r->c);
+    lose_writes(r->c, "SET order", "v");
+    cluster_start(r->c, FORGETS), cluster_start(r->c, LAGS);
+    remedy_await(r, 10);
+    for (uint32_t node = FORGETS; node <= LAGS; node += LAGS - FORGETS) {
+        assert_true(doctor_says(r->c, node, "power cut of node 1, groups wait for node 2 before"));
+        assert_false(doctor_says(r->c, node, "synod recover"));
+        assert_true(status_says(r->c, node, "after a power cut, elections wait"));
+    }
+    remedy_follow(r, "Start the absent nodes");
+    cluster_start(r->c, HOLDS);
+}
+
+TEST(the_wait_after_a_power_cut_ends_for_good_once_the_node_has_run_for_that_long)
+{
+    struct cluster c;
+    start(&c);
+    lose_writes(&c, "SET order", "v");
+    cluster_start(&c, FORGETS);
+    cluster_run(&c, WAIT_MS - 5000);
+    assert_false(doctor_says(&c, FORGETS, "power cut")); /* it lacks a majority in any case */
+    cluster_run(&c, 6000);
+    cluster_kill(&c, FORGETS);
+    cluster_start(&c, FORGETS), cluster_start(&c, LAGS);
+    cluster_run(&c, 4000);
+    assert_int_not_equal(cluster_leader(&c, 0), UINT32_MAX);
+    assert_false(doctor_says(&c, LAGS, "power cut") || status_says(&c, LAGS, "power cut"));
+    cluster_deinit(&c);
+}
+
+/* The replica's positions are ahead of the leader's, although it lacks old writes of that leader.
+ * Its own history has the lower ballots or the higher ones. It restarts, or was only paused. */
+TEST(a_replica_of_a_lost_history_serves_no_read_before_it_halts, CI)
+{
+    for (uint32_t round = 0; round < 8; round++) {
+        struct cluster c;
+        bool is_paused = round & 1;
+        start(&c);
+        write_all(&c, FORGETS, "SET old", "v", 3);
+        cluster_run(&c, 1000);
+        cluster_kill(&c, LAGS);
+        cluster_run(&c, 2000);
+        cluster_copy_disk(&c, FORGETS);
+        for (int i = 0; round & 2 && i < 4; i++) lead_on(&c, 0, i % 2 ? FORGETS : HOLDS);
+        write_all(&c, FORGETS, "SET order", "v", ORDERS);
+        cluster_run(&c, 500);
+        is_paused ? world_pause(c.w, HOLDS, 12'000 * MS) : cluster_kill(&c, HOLDS);
+        cluster_kill(&c, FORGETS);
+        cluster_restore_disk(&c, FORGETS);
+        cluster_start(&c, FORGETS), cluster_start(&c, LAGS);
+        cluster_run(&c, 4000);
+        lead_on(&c, 0, round & 4 ? FORGETS : LAGS);
+        write_all(&c, LAGS, "SET new", "v", 1);
+        cluster_run(&c, 3000);
+        if (!is_paused) cluster_start(&c, HOLDS);
+        for (int ms = 0; !group_is_forked(replica_on(&c, HOLDS)); ms++) {
+            struct group *g = replica_on(&c, HOLDS);
+            const struct group_peer *leader = group_peer(g, group_leader_node(g));
+            bool knows_leader = leader && leader->leads && leader->applied < g->shard->applied;
+            assert_true(ms < 10'000);
+            assert_false(knows_leader && group_staleness(g) <= 1000 * MS);
+            assert_false(knows_leader && read_index_has_follower(g));
+            cluster_run(&c, 1);
+        }
+        cluster_deinit(&c);
+    }
 }
 
 /* After its restart, the rolled-back node cannot show that a majority has gone on with it. */
@@ -443,6 +527,104 @@ TEST(a_group_that_shrinks_does_not_depend_on_its_forked_replica, CI)
         client_check(k, "SET fresh 1", OK);
         cluster_deinit(&c);
     }
+}
+
+static void expect_voter(struct cluster *c, uint32_t group, uint32_t node, bool is_voter)
+{
+    const struct group *g = group_find(c->member[cluster_leader(c, group)].node, group);
+    assert_int_equal(paxos_config_member(&g->config, (uint16_t)(node + 1)) >= 0, is_voter);
+}
+
+TEST(no_healthy_replica_moves_for_balance_beside_a_forked_one, CI)
+{
+    struct cluster c;
+    start(&c);
+    fork_history(&c, 1);
+    for (uint32_t id = 0; id < 3; id++) split(&c, id);
+    cluster_join(&c, SPARE, LAGS);
+    cluster_run(&c, 40'000);
+    for (uint32_t id = 0; id < 4; id++) {
+        expect_voter(&c, id, FORGETS, true), expect_voter(&c, id, LAGS, true);
+        assert_int_equal(group_find(c.member[LAGS].node, id)->row.target_count, 0);
+    }
+    cluster_deinit(&c);
+}
+
+TEST(a_group_with_too_many_voters_gives_up_the_forked_one, CI)
+{
+    struct cluster c;
+    start(&c);
+    fork_history(&c, 1);
+    for (uint32_t id = 0; id < 2; id++) split(&c, id);
+    client_check(client_open(&c, LAGS), "SYNOD SET replicas 2 FORCE", OK);
+    cluster_run(&c, 20'000);
+    for (uint32_t id = 0; id < 3; id++)
+        for (uint32_t node = 0; node < 3; node++) expect_voter(&c, id, node, node != HOLDS);
+    expect_orders_kept(&c);
+    cluster_deinit(&c);
+}
+
+/* Leaves a follower as a voter without a replica, as if the creation of that replica hung. The
+ * others miss its report of the drop. */
+static uint32_t empty_a_voter(struct cluster *c)
+{
+    uint32_t node = cluster_other(c, 0);
+    struct group *g = replica_on(c, node);
+    cluster_isolate(c, node, true);
+    cluster_run(c, 2500);
+    world_enter(c->w, node);
+    replica_drop(g);
+    world_leave(c->w, node);
+    cluster_run(c, 500);
+    assert_null(g->px);
+    g->lifecycle.tombstone = 0;
+    g->lifecycle.pending = true;
+    cluster_isolate(c, node, false);
+    cluster_run(c, 10'000);
+    return node;
+}
+
+TEST(a_group_that_shrinks_does_not_depend_on_a_voter_without_a_replica, CI)
+{
+    struct cluster c;
+    SCOPED_BUF reply = {};
+    start(&c);
+    cluster_run(&c, 3000);
+    uint32_t empty = empty_a_voter(&c), leader = cluster_leader(&c, 0), other = 3 - empty - leader;
+    struct client *k = client_open(&c, leader);
+    client_check(k, "SYNOD SET moves-max 0", OK);
+    client_check(k, "SYNOD SET replicas 2 FORCE", OK);
+    client_sendf(k, "SYNOD NODE DRAIN %u", other + 1);
+    assert_int_not_equal(client_reply(k, &reply).data[0], '-');
+    client_check(k, "SYNOD SET moves-max 2", OK);
+    cluster_run(&c, 10'000);
+    client_check(k, "SET fresh 1", OK);
+    expect_voter(&c, 0, other, true);
+    cluster_deinit(&c);
+}
+
+/* SPARE has no replica of the group either, and is no member. */
+TEST(every_node_reports_a_voter_without_a_replica, CI)
+{
+    struct cluster c;
+    char detail[64];
+    start(&c);
+    cluster_join(&c, SPARE, LAGS);
+    cluster_run(&c, 3000);
+    uint32_t empty = empty_a_voter(&c);
+    (void)snprintf(detail, sizeof detail, "voters on node %u have no usable replica", empty + 1);
+    for (uint32_t node = 0; node <= SPARE; node++) {
+        assert_true(doctor_says(&c, node, "no-spare") && doctor_says(&c, node, detail));
+        assert_true(status_says(&c, node, "degraded") && status_says(&c, node, "has no replica"));
+    }
+    assert_true(doctor_says(&c, empty, "rebuilding"));
+    struct group *g = replica_on(&c, empty);
+    g->lifecycle.pending = false;
+    g->lifecycle.tombstone = group_replica_on(g, (uint16_t)(empty + 1));
+    cluster_run(&c, 20'000);
+    for (uint32_t node = 0; node <= SPARE; node++)
+        assert_false(doctor_says(&c, node, "no-spare") || status_says(&c, node, "degraded"));
+    cluster_deinit(&c);
 }
 
 /* The lost history has more epochs than the group's, or fewer. */

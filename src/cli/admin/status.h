@@ -175,6 +175,8 @@
  *     lag          the leader's `chosen` minus this replica's `applied`; -1 if unknown
  *     rebuild      why the replica's state is not trusted (optional); the state is replaced
  *                  by a snapshot once another replica could lead in its place
+ *     awaited      true if the group elects no leader without this absent voter, because another
+ *                  one has lost power (optional)
  *     snapshot_from, snapshot_percent, snapshot_bytes, snapshot_ms
  *                  the sending node, progress, bytes sent and duration of a snapshot transfer
  *                  to the replica (optional; reported by the group's members) */

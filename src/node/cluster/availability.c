@@ -12,6 +12,7 @@
 #include "node/cluster/cluster.h"
 #include "node/core/event_log.h"
 #include "node/core/rtt.h"
+#include "node/groups/forks.h"
 
 #include <stdio.h>
 
@@ -20,6 +21,10 @@
 #define CONNECT_WAIT   (2000 * MS) /* delay before a peer that never connected is logged */
 #define STALL          (2000 * MS) /* a participating node ticks at least once a second */
 #define REMIND_EVERY   (30000 * MS)
+/* The voters of a split's child may take this long to create their replicas and report them. */
+constexpr uint64_t EMPTY_GRACE = 2000 * MS;
+/* In peer_watch.replicas, this value stands for a forked replica. It is no replica's id. */
+constexpr uintptr_t REPLICA_FORKED = UINT16_MAX + 1;
 
 /* A transfer takes about three round trips until the new leader's report arrives. */
 static uint64_t handover_end(const struct group *g)
@@ -34,19 +39,28 @@ static unsigned long long ms_since(const struct node *n, uint64_t at)
 
 /* ---- peer reports ---- */
 
-void availability_record(struct peer *p, uint32_t group, bool leads)
+/* nullptr removes the entry. */
+static void record(struct peer *p, struct map *by_group, uint32_t group, void *value)
 {
-    if ((map_get(&p->watch.leads, group) != NULL) == leads) return;
-    if (!leads)
-        (void)map_remove(&p->watch.leads, group);
-    else if (p->watch.leads.count < NODE_GROUPS_MAX)
-        map_put(&p->watch.leads, group, p);
+    if (map_get(by_group, group) == value) return;
+    (void)map_remove(by_group, group);
+    if (value && by_group->count < NODE_GROUPS_MAX) map_put(by_group, group, value);
     p->node->cluster.availability.changed = true;
+}
+
+void availability_record(struct peer *p, const struct wire_state *s)
+{
+    uintptr_t replica = s->suspect && !s->applied ? 0 : s->replica;
+    if (s->suspect && !s->replica) replica = REPLICA_FORKED;
+    record(p, &p->watch.leads, s->group, s->leads ? p : nullptr);
+    record(p, &p->watch.replicas, s->group, (void *)replica); // NOLINT(performance-no-int-to-ptr)
 }
 
 void availability_forget(struct peer *p)
 {
     map_deinit(&p->watch.leads);
+    map_deinit(&p->watch.replicas);
+    p->watch.knows_replicas = false;
     p->node->cluster.availability.changed = true;
 }
 
@@ -90,6 +104,72 @@ bool availability_is_outage(const struct group *g)
     if (!a->lost_at) return !first_served_at || !has_slots(g); /* the next scan notices the gap */
     bool split_off = first_served_at && a->lost_at > first_served_at;
     return !(a->leader || split_off) || g->node->now >= handover_end(g);
+}
+
+/* ---- voters ---- */
+
+static bool is_empty(const struct group *g, const struct paxos_member *m)
+{
+    if (m->node == g->node->identity.node)
+        return !g->px || !g->shard || g->replica != m->replica || group_is_forked(g);
+    const struct peer *p = node_peer(g->node, m->node);
+    return p && p->watch.knows_replicas && node_is_reachable(g->node, m->node) &&
+           (uintptr_t)map_get(&p->watch.replicas, g->id) != m->replica;
+}
+
+struct node_set availability_empty_voters(const struct group *g)
+{
+    struct node_set empty = {};
+    for (const struct paxos_member *m = g->config.member; m < g->config.member + g->config.count;
+         m++)
+        if (m->role != PAXOS_LEARNER && is_empty(g, m)) node_set_add(&empty, m->node);
+    return empty;
+}
+
+struct node_set availability_lasting_empty_voters(const struct group *g)
+{
+    uint64_t since = g->availability.empty_since;
+    bool lasts = since && g->node->now >= since + EMPTY_GRACE + node_cluster_allowance(g->node);
+    return lasts ? availability_empty_voters(g) : (struct node_set){};
+}
+
+bool availability_has_fork(const struct node *n, uint16_t id)
+{
+    const struct peer *p = node_peer(n, id);
+    uint64_t group;
+    void *replica;
+    for (size_t at = 0; p && map_next(&p->watch.replicas, &at, &group, &replica);)
+        if ((uintptr_t)replica == REPLICA_FORKED) return true;
+    return id == n->identity.node && fork_overlaps(n, 0, SLOT_COUNT);
+}
+
+bool availability_doubts_log(const struct node *n, uint16_t id)
+{
+    if (id != n->identity.node) return node_peer(n, id) && node_peer(n, id)->report.doubts_log;
+    for (uint32_t i = 0; n->now < wal_doubt_until(n->wal) && i < n->group_count; i++)
+        if (n->group[i]->px && paxos_doubts_log(n->group[i]->px, n->now)) return true;
+    return false;
+}
+
+struct node_set availability_awaited_voters(const struct group *g)
+{
+    struct node *n = g->node;
+    struct node_set absent = {}, empty = availability_empty_voters(g);
+    int voters = 0, present = 0, certain = 0;
+    for (const struct paxos_member *m = g->config.member; m < g->config.member + g->config.count;
+         m++) {
+        if (m->role == PAXOS_LEARNER) continue;
+        voters++;
+        if (!node_is_reachable(n, m->node) || node_set_has(empty, m->node)) {
+            node_set_add(&absent, m->node);
+            continue;
+        }
+        present++;
+        certain += !(m->node == n->identity.node ? paxos_doubts_log(g->px, n->now)
+                                                 : availability_doubts_log(n, m->node));
+    }
+    bool waits = present > voters / 2 && certain <= voters / 2 && !availability_serving_node(g);
+    return waits ? absent : (struct node_set){};
 }
 
 /* ---- groups ---- */
@@ -177,13 +257,17 @@ static uint64_t scan_group(struct group *g)
         *a = (struct group_availability){0};
         return UINT64_MAX;
     }
+    if (node_set_is_empty(availability_empty_voters(g)))
+        a->empty_since = 0;
+    else if (!a->empty_since)
+        a->empty_since = g->node->now;
     uint16_t leader = availability_serving_node(g);
     if (leader) {
         struct availability *all = &g->node->cluster.availability;
         if (!all->first_served_at) all->first_served_at = g->node->now;
         log_new_leader(g, leader);
         group_note_leader_claim(g, leader);
-        *a = (struct group_availability){.leader = leader};
+        *a = (struct group_availability){.leader = leader, .empty_since = a->empty_since};
         return UINT64_MAX;
     }
     if (!a->lost_at) a->lost_at = outage_start(g);

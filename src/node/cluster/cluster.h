@@ -43,11 +43,23 @@ struct cluster_hooks {
 };
 
 /* ---- tracking which replication groups have a working leader (availability.c) ---- */
-/* Records whether another node currently serves a replication group as its leader, according to
- * that node's periodic status message. The group need not be known on this node yet. */
-void availability_record(struct peer *p, uint32_t group, bool leads);
-/* Clears the record of which groups the peer reported to lead. */
+/* Records whether another node has a replica of a group and leads it, according to a row of that
+ * node's periodic status message. The group need not be known on this node yet. */
+void availability_record(struct peer *p, const struct wire_state *s);
+/* Clears the record of the peer's replicas and of the groups that it leads. */
 void availability_forget(struct peer *p);
+/* Returns the voters whose nodes are reachable, but have no replica that could vote: it is missing,
+ * forked, or still without data. This node needs no replica of the group to know them. */
+[[nodiscard]] struct node_set availability_empty_voters(const struct group *g);
+/* The same for operators. It omits the moment in which the voters of a new group create it. */
+[[nodiscard]] struct node_set availability_lasting_empty_voters(const struct group *g);
+/* Returns true if the node has reported a forked replica. The time is linear in its replicas. */
+[[nodiscard]] bool availability_has_fork(const struct node *n, uint16_t id);
+/* Returns true if the node has reported that it waits for absent voters after a power cut. */
+[[nodiscard]] bool availability_doubts_log(const struct node *n, uint16_t id);
+/* If the group has a majority, but elects no leader because of that wait, returns the absent
+ * voters (docs/internals/paxos.md, P22). Otherwise returns an empty set. */
+[[nodiscard]] struct node_set availability_awaited_voters(const struct group *g);
 /* Returns the id of the reachable node that currently serves the group as its leader, or 0. */
 uint16_t availability_serving_node(const struct group *g);
 /* Returns the node id to show to operators as a replication group's leader, or 0 if the group is

@@ -36,8 +36,9 @@ static void on_state(struct node *n, struct peer *p, struct bytes payload)
         p->state_valid_at = p->report.echo;
     ring_on_peer_epoch(p, p->report.epoch);
     if (p->report.complete) availability_forget(p), lost_keys_forget(n, p->id);
+    p->watch.knows_replicas |= p->report.complete;
     while (reader_remaining(&r) && wire_get_state(&r, &s)) {
-        availability_record(p, s.group, s.leads);
+        availability_record(p, &s);
         if (s.claim.slot_hi) groups_note_slot_claim(n, s.group, s.claim);
         struct group *g = group_find(n, s.group);
         if (!g) continue;

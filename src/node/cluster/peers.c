@@ -292,6 +292,7 @@ static void peer_dealloc(struct peer *p)
     list_remove(&p->with_output);
     leader_receipts_trim(p, UINT64_MAX);
     map_deinit(&p->watch.leads);
+    map_deinit(&p->watch.replicas);
     struct buf *of[] = {&p->commands,   &p->replies,   &p->acks,
                         &p->out_frames, &p->in_frames, &p->options};
     for (size_t i = 0; i < COUNT_OF(of); i++) buf_deinit(of[i]);

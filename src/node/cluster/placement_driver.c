@@ -227,6 +227,7 @@ struct plan {
     uint32_t active_count; /* of those running moves that count towards the limits */
     bool lacks_sizes; /* a group's size is about to be reported, or to change by a split or merge */
     struct zone_table zones;
+    struct node_set forked; /* the nodes that have a forked replica */
 };
 
 static int role_of(uint8_t state)
@@ -244,7 +245,9 @@ static void plan_node(struct plan *p, const struct node *n, const struct ring_no
 {
     int role = r->id ? role_of(r->state) : -1;
     if (role < 0) return;
-    uint64_t room = load_report_room(n, r->id);
+    /* A node takes no replica of the slots of a forked one, and its directory will be replaced. */
+    if (availability_has_fork(n, r->id)) node_set_add(&p->forked, r->id);
+    uint64_t room = node_set_has(p->forked, r->id) ? 0 : load_report_room(n, r->id);
     uint16_t host = r->lane.host ? hosts_number(n, r->id) : 0;
     uint16_t zone = (uint16_t)(zone_of_node(&p->zones, r->id) - p->zones.zone);
     /* The lanes of a host report a new zone one by one, but the planner needs them in one zone. */
@@ -356,6 +359,8 @@ static void plan_group(struct plan *p, struct node *n, const struct ring_group *
     if (!has_voter_on(r, g->leader)) g->leader = 0;
     if (is_occupied(n, r)) plan_running(p, r, g);
     plan_voters(g, r);
+    struct node_set empty = availability_empty_voters(group_of(n, r->id));
+    for (int i = 0; i < g->count; i++) g->empty |= (uint8_t)(node_set_has(empty, g->node[i]) << i);
     if (r->target_count && !ring_group_is_target(r, g->leader)) g->leader = 0;
 }
 
@@ -472,15 +477,16 @@ static bool lacks_room(const struct node *n, const struct ring_group *r, uint16_
            !load_report_has_room(n, node, load_report_of_group(n, r->id).size.disk_bytes);
 }
 
-/* A new member needs a serving node, disk space and a free replica id. An existing voter may be
- * down, but not dead. */
+/* A new member needs a serving node without a fork, disk space and a free replica id. An existing
+ * voter may be down, but not dead. */
 static bool may_be_target(const struct node *n, const struct ring_group *r, uint16_t node)
 {
     uint8_t state = node_row(n, node)->state;
     if (paxos_config_member(&r->config, node) < 0 && !ring_can_add_replica(&r->config))
         return false;
     if (lacks_room(n, r, node)) return false;
-    return has_voter_on(r, node) ? state < RING_NODE_DEAD : state == RING_NODE_SERVING;
+    if (has_voter_on(r, node)) return state < RING_NODE_DEAD;
+    return state == RING_NODE_SERVING && (r->merge_id || !availability_has_fork(n, node));
 }
 
 /* Returns the group's target without the nodes that have died or are being drained; existing voters
@@ -601,6 +607,8 @@ static bool may_move(void *plan, const struct placement_move *m)
     if (p->in.options.survive_zone &&
         !is_reachable_target(n, zone_voters(now), voters_after(p, m).set))
         return false;
+    if (m->add && node_set_has(p->forked, m->add)) return false;
+    if (m->add_too && node_set_has(p->forked, m->add_too)) return false;
     if (m->add) return ring_can_add_replica(now) && fits(p, g, m->add) && fits(p, g, m->add_too);
     return !g || g->count > n->ring.replicas || has_sibling(n, g, m->drop);
 }

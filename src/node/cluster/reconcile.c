@@ -78,6 +78,15 @@ static bool is_target(const struct group *g, uint16_t node)
     return ring_group_is_target(&g->row, node);
 }
 
+/* Returns true if the member has a replica that has confirmed this leader's history. A node that is
+ * merely reachable may have no replica, or one of a lost history that has not halted yet. */
+static bool takes_part(const struct group *g, const struct paxos_member *m)
+{
+    if (m->replica == g->replica) return true;
+    return group_member_is_reachable(g, m->node) && paxos_match(g->px, m->replica) &&
+           !paxos_shuns(g->px, m->replica) && !node_set_has(availability_empty_voters(g), m->node);
+}
+
 /* A learner must be close to the end of the log and must also have the entry that made it a member,
  * because in a short log every position is close to the end. */
 static bool caught_up(const struct group *g, const struct paxos_member *m)
@@ -110,7 +119,7 @@ static bool removes_last_copy(const struct group *g, const struct paxos_config *
         if (paxos_config_member(next, m->node) < 0)
             removes |= m->role == PAXOS_VOTER && node_is_member(g->node, m->node) &&
                        !node_replacement(g->node, m->node);
-        else if (group_member_is_reachable(g, m->node) && has_all_data(g, m, false))
+        else if (takes_part(g, m) && has_all_data(g, m, false))
             return false;
     }
     return removes;
@@ -123,7 +132,7 @@ static int live_voters(const struct group *g, const struct paxos_config *c, int 
     for (int i = 0; i < c->count; i++) {
         if (c->member[i].role == PAXOS_LEARNER) continue;
         ++*voters;
-        live += group_member_is_reachable(g, c->member[i].node);
+        live += takes_part(g, &c->member[i]);
     }
     return live;
 }
@@ -175,7 +184,7 @@ static void keep_old_voters(const struct group *g, struct paxos_config *next)
 {
     for (int i = 0; i < g->config.count && next->count < g->row.target_count; i++) {
         const struct paxos_member *m = &g->config.member[i];
-        bool fits = m->role != PAXOS_LEARNER && group_member_is_reachable(g, m->node);
+        bool fits = m->role != PAXOS_LEARNER && takes_part(g, m);
         for (int k = 0; k < next->count; k++)
             fits &= m->node != next->member[k].node &&
                     !hosts_are_same(g->node, m->node, next->member[k].node);
@@ -220,11 +229,18 @@ static bool same_members(const struct paxos_config *a, const struct paxos_config
 }
 
 /* A new configuration must have a live majority. It must not have fewer live voters than the old
- * one either, unless the group is shrinking on purpose. */
+ * one either, unless the group is shrinking on purpose. A voter that stays is live only if that is
+ * proved, and one that leaves is live unless the opposite is known. */
 static bool is_safe(const struct group *g, const struct paxos_config *c)
 {
     int before, after, live_before = live_voters(g, &g->config, &before),
                        live_after = live_voters(g, c, &after);
+    struct node_set empty = availability_empty_voters(g);
+    for (const struct paxos_member *m = g->config.member; m < g->config.member + g->config.count;
+         m++)
+        live_before += m->role != PAXOS_LEARNER && paxos_config_member(c, m->node) < 0 &&
+                       !takes_part(g, m) && group_member_is_reachable(g, m->node) &&
+                       !node_set_has(empty, m->node);
     return live_after > after / 2 && live_after >= (live_before < after ? live_before : after);
 }
 
@@ -501,13 +517,15 @@ static void drain_tick(struct group *g)
 
 /* ---- entry point ---- */
 
+/* A node reports a dropped replica only once, and this one may have missed that report. */
 static void send_missing_creates(struct group *g)
 {
+    struct node_set empty = availability_empty_voters(g);
     for (int i = 0; i < g->config.count; i++) {
         struct group_peer *gp = group_peer(g, g->config.member[i].node);
-        if (gp && gp->reported_at && gp->replica != g->config.member[i].replica)
+        if (gp && (!gp->reported_at || gp->replica != g->config.member[i].replica ||
+                   node_set_has(empty, gp->node)))
             replica_send_create(g, gp);
-        if (gp && !gp->reported_at) replica_send_create(g, gp);
     }
 }
 

@@ -18,8 +18,11 @@
 
 struct peer_watch {   /* cluster/availability.c */
     struct map leads; /* its keys are the ids of the groups that the peer reports to serve */
-    bool reachable;   /* as last logged */
-    uint64_t lost_at; /* the time of its last message before it became unreachable; else 0 */
+    /* By group id: the id of its replica that has data, in place of a pointer. */
+    struct map replicas;
+    bool knows_replicas; /* a complete report has arrived on this connection */
+    bool reachable;      /* as last logged */
+    uint64_t lost_at;    /* the time of its last message before it became unreachable; else 0 */
     int error; /* why the last outgoing connection ended: an errno; -1: closed; 0: timed out */
     char rejection[320];  /* why a handshake last failed; printable ASCII */
     uint64_t rejected_at; /* the time of that failure; 0: a handshake has succeeded since */

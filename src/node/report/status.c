@@ -45,6 +45,7 @@ void status_report(struct node *n, struct wire_report *r)
     r->disk_full = n->cluster.health.disk_full.unhealthy;
     r->wal_space = n->wal_status.space;
     r->stopping = n->frontend.shutdown.stopping;
+    r->doubts_log = availability_doubts_log(n, n->identity.node);
     r->may_not_return = !stop_check_can_return(n, &(struct stop_verdict){0});
     r->has_set_aside = n->frontend.host_info.set_aside[0];
     r->has_last_copy = stop_check_has_last_copy(n);
@@ -234,6 +235,8 @@ static json_t *group_json(struct group *g)
     char ballot[48] = "";
     uint64_t chosen = 0;
     json_t *replicas = json_array(), *target = json_array();
+    struct node_set empty = availability_lasting_empty_voters(g);
+    struct node_set awaited = availability_awaited_voters(g);
     if (g->px) {
         paxos_ballot b = paxos_promised(g->px);
         snprintf(ballot, sizeof ballot, "%llu.%u", (unsigned long long)paxos_ballot_round(b),
@@ -244,8 +247,12 @@ static json_t *group_json(struct group *g)
     }
     for (int i = 0; i < g->config.count; i++) {
         const struct paxos_member *m = &g->config.member[i];
-        json_array_append_new(replicas,
-                              g->px ? replica_json(g, m, chosen) : replica_json_from_map(g, m));
+        json_t *r = g->px ? replica_json(g, m, chosen) : replica_json_from_map(g, m);
+        if (node_set_has(empty, m->node) && !json_object_get(r, "rebuild"))
+            json_object_set_new(r, "rebuild",
+                                json_string("that node has no replica that can vote"));
+        if (node_set_has(awaited, m->node)) json_object_set_new(r, "awaited", json_true());
+        json_array_append_new(replicas, r);
     }
     for (int i = 0; i < g->row.target_count; i++)
         json_array_append_new(target, json_integer(g->row.target[i]));

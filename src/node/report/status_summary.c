@@ -45,6 +45,16 @@ static void put_groups(const json_t *groups, struct buf *out)
                leaderless == 1 ? "has" : "have");
 }
 
+static bool awaits_a_voter(const json_t *groups)
+{
+    for (size_t i = 0; i < json_array_size(groups); i++) {
+        const json_t *replicas = json_object_get(json_array_get(groups, i), "replicas");
+        for (size_t k = 0; k < json_array_size(replicas); k++)
+            if (json_object_get(json_array_get(replicas, k), "awaited")) return true;
+    }
+    return false;
+}
+
 /* A cluster in one zone is not expected to survive its loss. */
 static bool depends_on_a_zone(const json_t *cluster)
 {
@@ -96,6 +106,9 @@ json_t *status_summary(const json_t *status)
     if (json_object_get(cluster, "election_patience_ms"))
         buf_printf(&text,
                    "; elections wait longer, because most nodes lack CPU time or their disks hang");
+    if (awaits_a_voter(json_object_get(status, "groups")))
+        buf_printf(&text, "; after a power cut, elections wait up to 30 s for absent voters, so "
+                          "start those nodes or wait");
     buf_u8(&text, '.');
     json_t *sentence = json_stringn((const char *)text.data, text.size);
     buf_deinit(&text), buf_deinit(&problems);

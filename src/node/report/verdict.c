@@ -65,6 +65,7 @@ static bool is_degraded(struct node *n)
         if (node_is_member(n, id) && verdict_node_problem(n, id, missing)) return true;
     for (uint32_t i = 0; i < n->group_count; i++) {
         struct group *g = n->group[i];
+        if (!node_set_is_empty(availability_lasting_empty_voters(g))) return true;
         for (int m = 0; m < g->config.count && verdict_covers(g); m++)
             if (!member_is_healthy(g, &g->config.member[m])) return true;
     }

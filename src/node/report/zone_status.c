@@ -37,6 +37,7 @@ static struct node_set suspects(const struct group *g)
 static void survey_group(struct zone_survey *s, const struct group *g)
 {
     struct node_set voters = zone_voters(&g->config), up = node_set_common(voters, s->reachable);
+    up = node_set_minus(up, availability_lasting_empty_voters(g));
     struct node_set may_lead = node_set_minus(s->table.data, suspects(g));
     const struct zone *leading = zone_of_node(&s->table, availability_leader(g));
     bool at_risk = false;

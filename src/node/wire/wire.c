@@ -311,7 +311,8 @@ static void report_codec(struct codec *c, struct wire_report *r)
         r->load_lag_us || r->starved_us || r->pause_ms || r->probation.cause || r->verdict.cause;
     codec_flags(c, CODEC_VARINT, UINT64_MAX, &r->disk_full, &r->stopping, &r->catching_up, &has_key,
                 &r->stalled, &has_health, &r->may_not_return, &r->has_last_copy, &has_unreached,
-                nullptr, &has_attempt, nullptr, nullptr, &has_digests, &r->has_set_aside);
+                nullptr, &has_attempt, nullptr, nullptr, &has_digests, &r->has_set_aside,
+                &r->doubts_log);
     if (has_attempt) codec_varint(c, &r->settled_attempt, UINT64_MAX);
     if (has_digests) codec_u64(c, &r->access_digests);
     if (has_health) health_codec(c, r);

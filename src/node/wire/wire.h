@@ -142,6 +142,7 @@ struct wire_report {
     bool catching_up;    /* it fails stop_check_caught_up */
     bool may_not_return; /* it fails stop_check_can_return */
     bool has_set_aside;  /* its data directory has a folder with old data */
+    bool doubts_log;     /* after a power cut, paxos_doubts_log holds for one of its replicas */
     bool has_last_copy;  /* stop_check_has_last_copy */
     uint64_t reach; /* the weight (core/hosts.h) of the sender and of the nodes that it reaches */
     struct node_set unreached; /* the peers to which the sender cannot relay a connection */

@@ -51,6 +51,10 @@
     X(OUTAGE, TOLERANCE, VIEW, \
       "Bring back the nodes that are down, and allow a few seconds for the election. Only if " \
       "their disks are lost for good, use `synod recover` (docs/how-to/recover.md).") \
+    X(POWER_CUT_WAIT, TOLERANCE, VIEW, \
+      "Start the absent nodes, because they may have writes that the power cut has cost. " \
+      "Otherwise wait until the waiting node has run for 30 s. Do not restart it, because the " \
+      "wait then begins again.") \
     X(NO_SPARE, TOLERANCE, VIEW, \
       "Bring back or replace the nodes that have failed, and stop no other node until then.") \
     X(NODE_DOWN, TOLERANCE, VIEW, \

@@ -1,7 +1,7 @@
 /* The check of fault tolerance: whether all groups serve, and how many more failures they survive.
  * It also reports the full and slow disks of which the nodes inform each other. */
 #include "node/report/doctor/doctor.h"
-#include "node/replica/fork.h"
+#include "node/groups/forks.h"
 #include "node/groups/repair.h"
 #include "node/cluster/address.h"
 #include "base/quantity.h"
@@ -53,6 +53,8 @@ struct tally {
     enum cause cause[NODE_POSITIONS + 1]; /* by node_position */
     struct node_set voting;               /* reachable, and without a stalled disk */
     struct node_set involved;             /* the nodes that have a voter of a leaderless group */
+    struct node_set empty;                /* the nodes that have an empty voter */
+    struct node_set awaited, waiting;     /* the two sides of a wait after a power cut */
     uint32_t nodes, hosts, groups, leaderless, without_majority;
     uint32_t fragile; /* groups that serve, but would stop if one more voter failed */
     int spare_min;    /* the further failures that every group survives */
@@ -94,12 +96,19 @@ static void tally_group(struct group *g, struct tally *t)
         if (g->config.member[i].role != PAXOS_LEARNER)
             node_set_add(&voters, g->config.member[i].node);
     int count = node_set_count(voters);
-    int spare = node_set_count(node_set_common(voters, t->voting)) - (count / 2 + 1);
+    struct node_set empty = availability_lasting_empty_voters(g);
+    struct node_set awaited = availability_awaited_voters(g);
+    struct node_set present = node_set_minus(node_set_common(voters, t->voting), empty);
+    int spare = node_set_count(present) - (count / 2 + 1);
     for (int i = 0; i < g->config.count; i++) {
         uint16_t id = g->config.member[i].node;
-        spare -=
-            node_set_has(node_set_common(voters, t->voting), id) && group_member_is_forked(g, id);
+        if (!node_set_has(present, id)) continue;
+        spare -= group_member_is_forked(g, id);
+        if (!node_set_is_empty(awaited) && availability_doubts_log(g->node, id))
+            node_set_add(&t->waiting, id);
     }
+    t->empty = node_set_union(t->empty, empty);
+    t->awaited = node_set_union(t->awaited, awaited);
     bool serves = availability_leader(g) && spare >= 0 && !verdict_has_stalled_majority(g);
     if (!serves) t->involved = node_set_union(t->involved, voters);
     t->groups++;
@@ -152,6 +161,36 @@ static enum cause put_causes(struct node *n, const struct tally *t, struct buf *
     return first;
 }
 
+/* Appends words such as "node 1" or "nodes 1, 2", and a null byte. */
+static const char *name_nodes(struct node *n, struct node_set nodes, struct buf *out)
+{
+    int count = node_set_count(nodes), named = 0;
+    if (count > NAMED_NODES_MAX) buf_printf(out, "%d nodes", count);
+    NODE_FOR_EACH (n, id)
+        if (count <= NAMED_NODES_MAX && node_set_has(nodes, id))
+            buf_printf(out, "%s %u", named++ ? "," : count > 1 ? "nodes" : "node", id);
+    buf_u8(out, 0);
+    return (const char *)out->data;
+}
+
+/* Adds a detail to the last finding. */
+static void name_empty_voters(struct diagnosis *d, const struct tally *t)
+{
+    SCOPED_BUF nodes = {};
+    if (!node_set_is_empty(t->empty))
+        doctor_detail(d, "voters on %s have no usable replica",
+                      name_nodes(d->node, t->empty, &nodes));
+}
+
+static void report_wait(struct diagnosis *d, const struct tally *t)
+{
+    SCOPED_BUF waiting = {}, awaited = {};
+    doctor_add(d, FINDING_POWER_CUT_WAIT, SEVERITY_CRITICAL, 0,
+               "after a power cut of %s, groups wait for %s before they elect a leader",
+               name_nodes(d->node, t->waiting, &waiting),
+               name_nodes(d->node, t->awaited, &awaited));
+}
+
 static void report_outage(struct diagnosis *d, const struct tally *t)
 {
     SCOPED_BUF text = {0};
@@ -162,6 +201,17 @@ static void report_outage(struct diagnosis *d, const struct tally *t)
     struct finding *f = doctor_add(d, FINDING_OUTAGE, SEVERITY_CRITICAL, 0, "%.*s", (int)text.size,
                                    (const char *)text.data);
     if (cause && cause != CAUSE_DOWN) f->remedy = remedy_for(d, cause);
+    name_empty_voters(d, t);
+    if (node_set_is_empty(t->waiting)) return;
+    if (!t->without_majority) f->remedy = FINDING_POWER_CUT_WAIT;
+    report_wait(d, t);
+}
+
+static void report_fragile(struct diagnosis *d, const struct tally *t)
+{
+    doctor_add(d, FINDING_NO_SPARE, SEVERITY_WARNING, 0,
+               "one more failure can stop %u of %u groups", t->fragile, t->groups);
+    name_empty_voters(d, t);
 }
 
 static void check_groups(struct diagnosis *d, const struct tally *t)
@@ -175,8 +225,7 @@ static void check_groups(struct diagnosis *d, const struct tally *t)
     else if (t->leaderless || !t->groups)
         report_outage(d, t);
     else if (t->fragile && t->voters_min >= 3)
-        doctor_add(d, FINDING_NO_SPARE, SEVERITY_WARNING, 0,
-                   "one more failure can stop %u of %u groups", t->fragile, t->groups);
+        report_fragile(d, t);
     if (t->voters_min >= 3) return;
     if (t->hosts == 1)
         doctor_add(d, FINDING_FEW_HOSTS, SEVERITY_ADVICE, 0, "a single %s survives no failure",
@@ -258,6 +307,8 @@ static void check_own_replicas(struct diagnosis *d)
         if (repair_lost(g)) range_set_add_all(&lost, repair_lost(g));
         count += g->px && !repair_lacks_only_lost(g) && !group_is_forked(g) &&
                  (g->rebuild.suspect || (!g->shard && paxos_is_voter(g->px)));
+        count += !g->px && !fork_excludes_node(g) &&
+                 node_set_has(availability_lasting_empty_voters(g), d->self);
     }
     shard_put_slots(&lost, &slots);
     range_set_deinit(&lost);
