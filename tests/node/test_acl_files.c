@@ -3,7 +3,7 @@
 #include "base/prng.h"
 #include "node/core/core.h"
 #include "node/frontend/users_file.h"
-#include "redis/acl/users.h"
+#include "redis/acl/file_history.h"
 
 #include <stdio.h>
 
@@ -195,6 +195,66 @@ TEST(an_edit_disables_and_removes_users_although_an_earlier_save_had_done_so)
     cluster_deinit(&c);
 }
 
+TEST(an_edit_applies_rights_and_passwords_that_an_earlier_save_had)
+{
+    start(false, "user bob on >p1 ~*");
+    call(0, "ACL SETUSER bob resetpass >p2 resetkeys ~a"), call(0, "ACL SAVE");
+    call(0, "ACL SETUSER bob >p3 ~*");
+    edit_all("user bob on >p2 ~a", 0);
+    expect_user("bob", "on >p2 ~a");
+    cluster_deinit(&c);
+}
+
+TEST(an_edit_to_a_password_that_a_command_has_removed_still_revokes_the_former_one)
+{
+    start(false, "user bob on >p1 >p2");
+    call(0, "ACL SETUSER bob <p1");
+    edit_all("user bob on >p2", 0);
+    edit_all("user bob on >p1", 1);
+    expect_user("bob", "on");
+    assert_true(has_warned);
+    edit_all("user bob on >p2", 2);
+    expect_user("bob", "on >p2");
+    cluster_deinit(&c);
+}
+
+/* The same holds for a standby, whose nodes never run ACL LOAD. */
+TEST(a_node_removes_a_user_that_its_file_had_only_between_two_starts)
+{
+    start(false, "");
+    load(0, "user bob on >p1");
+    write_file(1, "");
+    restart(1);
+    expect_user("bob", nullptr);
+    cluster_deinit(&c);
+}
+
+TEST(a_node_that_was_down_undoes_no_change_that_followed_the_edit_of_its_file)
+{
+    start(false, "user bob on >p1 ~a");
+    cluster_kill(&c, 2), cluster_run(&c, 3000);
+    load(0, "user bob on >p2 ~*\nuser eve on >p1");
+    write_file(0, "user bob on >p3 ~b"), call(0, "ACL LOAD");
+    cluster_start(&c, 2), cluster_settle(&c), cluster_run(&c, 3000);
+    expect_user("bob", "on >p3 ~b"), expect_user("eve", nullptr);
+    assert_true(has_warned);
+    cluster_deinit(&c);
+}
+
+TEST(an_older_file_that_arrives_late_restores_no_login_but_a_rollback_does)
+{
+    const char *older = "user bob on >p2\nuser eve on >p1";
+    start(false, "user bob on >p1");
+    write_file(0, older), restart(0);
+    write_file(0, "user bob on >p3"), restart(0);
+    restart(1);
+    write_file(1, older), restart(1);
+    expect_user("bob", "on >p3"), expect_user("eve", nullptr);
+    write_file(0, older), restart(0);
+    expect_user("bob", "on >p2"), expect_user("eve", "on >p1");
+    cluster_deinit(&c);
+}
+
 TEST(a_loaded_file_undoes_no_later_command)
 {
     FOR_HOSTS_AND_LANES("")
@@ -220,8 +280,8 @@ TEST(a_restart_never_disturbs_rotations_by_commands, CI)
         call(0, "ACL SETUSER bob >p4 <p3");
         restart_all(0);
         expect_user("bob", "on >p4 ~a");
-        assert_true(has_warned);
         edit_all("user bob on >p1 >p5", 0);
+        assert_true(has_warned);
         expect_user("bob", "on >p5 ~a");
         load(0, "user bob on >p1");
         expect_user("bob", "on >p1");
@@ -234,15 +294,12 @@ TEST(a_deleted_user_does_not_come_back_through_an_older_file, CI)
     {
         load(0, "user ann on >p1 ~a\nuser bob on >p1\nuser cid on >p1");
         call(0, "ACL DELUSER ann cid");
-        write_file(0, "user ann on >p2 ~a\nuser cid on >p1");
-        restart(0);
-        write_file(1, "user ann on >p1 ~a\nuser bob on >p1\nuser cid on >p1");
-        restart(1);
+        edit_all("user ann on >p2 ~a\nuser cid on >p1", 0);
         expect_user("ann", nullptr), expect_user("bob", nullptr), expect_user("cid", nullptr);
         assert_true(has_warned);
         edit_all("", 2);
-        edit_all("user ann on >p1\nuser bob on >p1 ~b", 1);
-        expect_user("ann", "on >p1"), expect_user("bob", "on >p1 ~b");
+        edit_all("user ann on >p1\nuser bob on >p1 ~b\nuser cid on >p2", 1);
+        expect_user("ann", nullptr), expect_user("bob", "on >p1 ~b"), expect_user("cid", "on >p2");
     }
 }
 
@@ -257,20 +314,16 @@ TEST(a_new_line_replaces_a_user_of_a_command_but_does_not_revive_it, CI)
         restart_all(1);
         expect_user("ann", "on >p2 ~a"), expect_user("bob", "on >p2 ~a");
         expect_user("cid", nullptr);
-        edit_all("user cid on >p2", 0);
-        expect_user("cid", "on >p2");
-        edit_all("", 0), edit_all("user cid on >p1", 1);
-        expect_user("cid", nullptr);
-        edit_all("user cid on >p3", 2);
-        expect_user("cid", "on >p3");
     }
 }
 
 TEST(during_an_upgrade_an_edit_overrides_no_command_and_creates_no_user)
 {
     start_held(false, "user ann on >p1\nuser bob on >p1 ~*\nuser cid on >p1", true);
+    cluster_kill(&c, 2), cluster_run(&c, 3000);
     load(0, "user ann on >p2\nuser bob on >p1 ~*\nuser cid on >p1\nuser dan on >p1");
     call(0, "ACL SETUSER ann >p3 <p2"), call(0, "ACL DELUSER dan");
+    cluster_start(&c, 2), cluster_settle(&c), cluster_run(&c, 3000);
     for (uint32_t i = 0; i < NODES; i++) c.member[i].config.hold_cluster_version = false;
     edit_all("user ann on >p2\nuser bob on >p2 ~a:*\nuser dan on >p1", 1);
     assert_true(has_warned);
@@ -287,23 +340,23 @@ TEST(during_an_upgrade_an_edit_overrides_no_command_and_creates_no_user)
     cluster_deinit(&c);
 }
 
-TEST(the_history_is_bounded_and_keeps_the_users_that_have_a_line, CI)
+TEST(the_history_is_bounded_and_a_node_that_it_does_not_reach_restores_nothing, CI)
 {
     SCOPED_BUF line = {};
     start(false, "user bob on >p1");
-    call(0, "ACL SETUSER bob resetpass >p2");
-    write_files("user bob on >p2");
-    call(0, "ACL SETUSER bob resetpass >p3");
-    for (int i = 0; i < 450; i++) {
+    cluster_kill(&c, 2), cluster_run(&c, 3000);
+    load(0, "user bob on >p2\nuser eve on >p1");
+    call(0, "ACL SETUSER bob resetpass >p3"), call(0, "ACL DELUSER eve");
+    for (int i = 0; i < 250; i++) {
         buf_clear(&line);
         buf_printf(&line, "ACL SETUSER u%d", i);
         for (int k = 0; k < 40; k++) buf_printf(&line, " >%d", k);
         client_sendf(admin[0], "%.*s\r\nACL DELUSER u%d", (int)line.size, line.data, i);
         client_expect(admin[0], "+OK\r\n:1\r\n");
     }
-    assert_in_range(c.member[0].node->access.row.size, 127 << 10, 129 << 10);
-    restart(1);
-    expect_user("bob", "on >p3");
+    assert_in_range(c.member[0].node->access.row.size, FILE_HISTORY_LOSSES_MAX * 12, 120 << 10);
+    cluster_start(&c, 2), restart_all(0);
+    expect_user("bob", "on >p3"), expect_user("eve", nullptr);
     cluster_deinit(&c);
 }
 
@@ -321,7 +374,6 @@ struct model_user {
 struct model {
     struct prng random;
     struct model_user line[USERS], user[USERS];
-    struct model_user seen[NODES][USERS]; /* the lines that each node has last read or saved */
     uint64_t retired[USERS];
     uint32_t next_password;
 };
@@ -387,17 +439,6 @@ static void run_command(struct model *m)
     call(pick(m, NODES), string_of(&line));
 }
 
-/* A node that reads a removal or an `off` for the first time applies it. */
-static void note_read(struct model *m, uint32_t node)
-{
-    for (uint32_t i = 0; i < USERS; i++) {
-        const struct model_user *seen = &m->seen[node][i], *line = &m->line[i];
-        if (seen->exists && !line->exists) m->user[i].exists = false;
-        if (seen->exists && seen->on && line->exists && !line->on) m->user[i].on = false;
-        m->seen[node][i] = *line;
-    }
-}
-
 /* Some nodes crash once more, before or after they have sent their edit. */
 static void restart_in_any_order(struct model *m)
 {
@@ -407,7 +448,7 @@ static void restart_in_any_order(struct model *m)
             cluster_kill(&c, node), cluster_start(&c, node);
             cluster_run(&c, pick(m, 200));
         }
-        restart(node), note_read(m, node);
+        restart(node);
     }
 }
 
@@ -418,12 +459,12 @@ static void run_step(struct model *m)
         edit_files(m), restart_in_any_order(m);
     } else if (kind < 4) {
         edit_files(m), call(node, "ACL LOAD");
-        memcpy(m->user, m->line, sizeof m->user), note_read(m, node);
+        memcpy(m->user, m->line, sizeof m->user);
     } else if (kind == 4) {
         save_to_all(node);
-        memcpy(m->line, m->user, sizeof m->user), note_read(m, node);
+        memcpy(m->line, m->user, sizeof m->user);
     } else if (kind == 5) {
-        restart(node), note_read(m, node);
+        restart(node);
     } else {
         run_command(m);
     }

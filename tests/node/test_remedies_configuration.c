@@ -27,18 +27,18 @@ REMEDY(OPTIONS_UNLOCKED, an_announced_change_is_called_off)
     remedy_run(r, "CONFIG RESET", NULL);
 }
 
-static const char *users_text;
+static const char *users_text[3];
 
 static int read_users(void *ctx, bool writes, struct buf *text)
 {
-    (void)ctx, (void)writes;
-    buf_printf(text, "%s", users_text);
+    (void)writes;
+    buf_printf(text, "%s", users_text[((struct member *)ctx)->host]);
     return 0;
 }
 
 static void restart_with_users(struct remedy *r, uint32_t node, const char *text)
 {
-    users_text = text;
+    users_text[node] = text;
     cluster_kill(r->c, node);
     cluster_start(r->c, node);
     cluster_settle(r->c);
@@ -47,11 +47,10 @@ static void restart_with_users(struct remedy *r, uint32_t node, const char *text
 REMEDY(ACL_FILE_OUTDATED, a_node_gets_the_current_acl_file)
 {
     remedy_prepare(r, 3);
-    users_text = "user app on >old";
+    users_text[0] = users_text[1] = users_text[2] = "user app on >old";
     for (uint32_t i = 0; i < 3; i++) r->c->member[i].config.callbacks.users_file = read_users;
     remedy_boot(r);
-    users_text = "user app on >new";
-    remedy_call(r, "ACL LOAD");
+    restart_with_users(r, 0, "user app on >new");
     r->at = 2;
     restart_with_users(r, 2, "user app on >old");
     remedy_await(r, 30);

@@ -2,6 +2,7 @@
 #include "node/cluster/cluster.h"
 #include "node/core/hosts.h"
 #include "node/core/settings.h"
+#include "node/frontend/users_file.h"
 #include "node/router/router.h"
 #include "base/array.h"
 #include "base/hash.h"
@@ -24,14 +25,15 @@ struct file_contents {
 struct file_edits {
     struct file_contents recorded, present;
     uint32_t version;       /* for struct file_edit; a part of the record */
-    bool has_cluster_users; /* this process has had a row of the map, not only its own */
-    struct buf file_text;   /* of the ACL file at the start */
-    struct buf users_text;  /* the same after without_option */
-    struct buf loaded_text; /* of file_edits_note_load */
+    struct buf own_history; /* likewise */
+    uint64_t looked_epoch;  /* of the map at the last look */
+    struct buf file_text;   /* of the ACL file at the start, or at the last look */
+    struct buf users_text;  /* of the pending or last edit, after without_option */
     struct buf start_users; /* the recorded users at the start */
     struct buf outdated;    /* names, for file_edits_outdated_users */
     bool has_checked_users;
-    bool has_users_file, has_record, awaits_load;
+    bool has_newer_file; /* a look has found an edit that the record lacks */
+    bool has_users_file, has_record;
     bool keeps_users; /* the text is KEEP_COMMENT, which counts as no file */
     bool users_are_pending, settings_are_pending;
     uint64_t users_epoch; /* of the map with the pending edit; 0: not accepted yet */
@@ -99,7 +101,7 @@ static void without_option(const struct node *n, struct bytes text, struct buf *
 /* A file without a line for `default` leaves that user as it is. If the former line had passwords,
  * however, requirepass replaces them. The line stays in the record for later changes of the option.
  * ACL LOAD does not apply the option. */
-static void add_omitted_default(const struct node *n, struct buf *text)
+static void add_omitted_default(const struct node *n, bool applies_option, struct buf *text)
 {
     const struct file_edits *e = n->access.edits;
     for (struct bytes rest = buf_bytes(text); rest.size;)
@@ -108,7 +110,7 @@ static void add_omitted_default(const struct node *n, struct buf *text)
     if (recorded->user[0]->hashes.size) {
         buf_printf(text, "user default");
         user_describe(recorded->user[0], text);
-        if (n->access.password.size && !e->awaits_load) {
+        if (n->access.password.size && applies_option) {
             buf_printf(text, " resetpass");
             buf_append_bytes(text, buf_bytes(&n->access.password));
         }
@@ -120,7 +122,7 @@ static void set_present_users(struct node *n, struct bytes text)
 {
     struct file_edits *e = n->access.edits;
     without_option(n, text, &e->users_text);
-    add_omitted_default(n, &e->users_text);
+    add_omitted_default(n, true, &e->users_text);
     load_onto(BYTES(""), buf_bytes(&e->users_text), &e->present.users);
 }
 
@@ -220,8 +222,9 @@ bool file_edits_start(struct node *n, bool founds, char *error, size_t error_siz
     replace(&e->start_users, buf_bytes(&e->recorded.users));
     e->has_checked_users = !e->has_users_file && !e->users_are_pending;
     e->founds = founds;
+    if (!e->has_record && !n->ring.epoch) e->version = file_history_version(BYTES(""));
     if (!e->has_record && founds) buf_clear(&e->recorded.settings);
-    if (!e->has_record || e->has_cluster_users) n->cluster.map.dirty = true;
+    if (!e->has_record || n->access.epoch) n->cluster.map.dirty = true;
     e->has_checked_settings = !e->present.settings.size || n->config.lanes.self.index;
     e->settings_are_pending =
         !bytes_equal(buf_bytes(&e->recorded.settings), buf_bytes(&e->present.settings));
@@ -233,7 +236,7 @@ void file_edits_free(struct node *n)
     struct file_edits *e = n->access.edits;
     if (!e) return;
     struct buf *all[] = {&e->recorded.users,   &e->recorded.settings, &e->present.users,
-                         &e->present.settings, &e->users_text,        &e->loaded_text,
+                         &e->present.settings, &e->users_text,        &e->own_history,
                          &e->file_text,        &e->start_users,       &e->outdated};
     for (size_t i = 0; i < COUNT_OF(all); i++) buf_deinit(all[i]);
     mem_free(e);
@@ -248,6 +251,7 @@ void file_edits_put_record(const struct node *n, struct buf *out)
     buf_blob(&record, buf_bytes(&n->access.edits->recorded.users));
     buf_blob(&record, buf_bytes(&n->access.edits->recorded.settings));
     buf_u32(&record, n->access.edits->version);
+    buf_blob(&record, buf_bytes(&n->access.edits->own_history));
     buf_u64(out, hash64(buf_bytes(&record), n->identity.cluster));
     buf_blob(out, buf_bytes(&record));
 }
@@ -260,9 +264,11 @@ void file_edits_load_record(struct node *n, struct reader *in)
     struct reader r = reader_of(record);
     struct bytes users = reader_blob(&r), settings = reader_blob(&r);
     uint32_t version = reader_u32(&r);
+    struct bytes own_history = reader_blob(&r);
     if (in->bad || r.bad || hash64(record, n->identity.cluster) != sum) return;
     replace(&e->recorded.users, users);
     replace(&e->recorded.settings, settings);
+    replace(&e->own_history, own_history);
     e->version = version;
     e->has_record = true;
     if (e->has_users_file) set_present_users(n, buf_bytes(&e->file_text));
@@ -276,53 +282,33 @@ static bool has_history(const struct node *n)
     return n->ring.cluster_version >= FILE_HISTORY_CLUSTER_VERSION;
 }
 
-static uint32_t history_version(struct bytes row)
+static struct file_edit edit_to(const struct node *n, const struct buf *text)
 {
-    struct file_history *h = file_history_decode(row);
-    uint32_t version = file_history_version(h);
-    file_history_free(h);
-    return version;
+    const struct file_edits *e = n->access.edits;
+    /* A starting node loads its users before the cluster version. */
+    bool is_early = n->ring.cluster_version && !has_history(n);
+    return (struct file_edit){buf_bytes(&e->recorded.users), buf_bytes(text),
+                              buf_bytes(&e->own_history), is_early ? 0 : e->version};
 }
 
-static void record_users(struct node *n, struct bytes row)
+/* Records that the node's file said `file`, a row, when the cluster had the users of `row`. */
+static void record_users(struct node *n, struct bytes file, struct bytes row)
 {
     struct file_edits *e = n->access.edits;
-    replace(&e->recorded.users, buf_bytes(&e->present.users));
-    e->version = history_version(row);
+    uint32_t version = has_history(n) ? file_history_version(row) : 0;
+    bool is_changed = !bytes_equal(file, buf_bytes(&e->recorded.users));
+    n->cluster.map.dirty |= is_changed || version != e->version;
+    e->version = version;
     e->users_are_pending = false;
-    n->cluster.map.dirty = true;
-}
-
-/* Returns true if the row shows that the cluster has had ACL LOAD or ACL SAVE of this text. */
-static bool has_file(const struct node *n, struct bytes row, struct bytes text)
-{
-    SCOPED_BUF scratch = {};
-    if (!has_history(n)) {
-        load_onto(row, text, &scratch);
-        return bytes_equal(buf_bytes(&scratch), row);
-    }
-    struct file_history *h = file_history_decode(row);
-    uint32_t version = file_history_version(h);
-    bool has = file_history_note_file(h, text, &scratch) && file_history_version(h) == version;
-    file_history_free(h);
-    return has;
-}
-
-/* After ACL LOAD or ACL SAVE, the file of this node's start no longer matters. */
-static void forget_outdated_users(struct file_edits *e)
-{
-    e->has_checked_users = true;
-    buf_clear(&e->outdated);
-}
-
-static void record_load_if_done(struct node *n, struct bytes row)
-{
-    struct file_edits *e = n->access.edits;
-    if (!e->awaits_load || !row.size || !has_file(n, row, buf_bytes(&e->loaded_text))) return;
-    set_present_users(n, buf_bytes(&e->loaded_text));
-    e->awaits_load = false;
-    forget_outdated_users(e);
-    record_users(n, row);
+    if (!is_changed) return;
+    SCOPED_BUF history = {};
+    struct users *before = users_decode(buf_bytes(&e->recorded.users)), *after = users_decode(file);
+    buf_u32(&history, 0); /* an empty list of users */
+    file_history_append(buf_bytes(&e->own_history), before, after, false, &history);
+    replace(&e->own_history, buf_bytes(&history));
+    replace(&e->recorded.users, file);
+    users_release(before);
+    users_release(after);
 }
 
 /* Returns true if this node's map has the pending edit. */
@@ -335,14 +321,10 @@ static bool has_arrived(const struct node *n)
 static void list_outdated_users(struct node *n, struct bytes row)
 {
     struct file_edits *e = n->access.edits;
-    struct users *stored = users_decode(row);
-    struct file_history *h = has_history(n) ? file_history_decode(row) : file_history_begin(stored);
-    users_release(stored);
     buf_clear(&e->outdated);
     file_history_list_outdated(
-        h, &(struct file_edit){buf_bytes(&e->start_users), buf_bytes(&e->users_text)},
+        row, &(struct file_edit){buf_bytes(&e->start_users), buf_bytes(&e->users_text)},
         &e->outdated);
-    file_history_free(h);
 }
 
 static void check_users(struct node *n, struct bytes row)
@@ -366,51 +348,78 @@ struct bytes file_edits_outdated_users(const struct node *n)
     return buf_bytes(&n->access.edits->outdated);
 }
 
-void file_edits_note_load(struct node *n, struct bytes text)
+void file_edits_note_save(struct node *n, struct bytes text)
 {
     struct file_edits *e = n->access.edits;
-    replace(&e->loaded_text, text);
-    e->awaits_load = true;
+    replace(&e->file_text, text);
+    set_present_users(n, text);
+    if (e->users_are_pending) return; /* the saved lines include that edit */
+    e->has_checked_users = true;
+    buf_clear(&e->outdated);
+    record_users(n, buf_bytes(&e->present.users), buf_bytes(&n->access.row));
 }
 
-struct bytes file_edits_note_save(struct node *n, struct bytes text)
+/* Reads the ACL file again. Returns true if it has changed and is valid. */
+static bool read_file(struct node *n)
 {
     struct file_edits *e = n->access.edits;
-    e->awaits_load = false;
-    set_present_users(n, text);
-    /* As current lines, those of a pending edit would count as applied. */
-    if (e->users_are_pending) return BYTES("");
-    forget_outdated_users(e);
-    record_users(n, buf_bytes(&n->access.row));
-    if (!has_history(n)) return BYTES("");
-    file_edits_note_load(n, buf_bytes(&e->users_text));
-    return buf_bytes(&e->loaded_text);
+    SCOPED_BUF file = {}, text = {}, row = {};
+    if (n->config.callbacks.users_file(n->config.callbacks.ctx, false, &file)) return false;
+    users_file_hash_passwords(buf_bytes(&file), &text);
+    if (bytes_equal(buf_bytes(&text), buf_bytes(&e->file_text))) return false;
+    load_onto(BYTES(""), buf_bytes(&text), &row);
+    if (row.size) replace(&e->file_text, buf_bytes(&text));
+    return row.size;
+}
+
+static void look_at_file(struct node *n)
+{
+    struct file_edits *e = n->access.edits;
+    SCOPED_BUF text = {}, file = {}, settled = {};
+    struct bytes row = buf_bytes(&n->access.row);
+    bool was_pending = e->users_are_pending;
+    e->looked_epoch = n->ring.epoch;
+    if (was_pending && !e->has_warned) return;
+    e->has_newer_file |= e->has_users_file && read_file(n);
+    if (!e->has_newer_file && !was_pending) record_users(n, buf_bytes(&e->recorded.users), row);
+    if (!e->has_newer_file) return;
+    without_option(n, buf_bytes(&e->file_text), &text);
+    add_omitted_default(n, false, &text);
+    load_onto(BYTES(""), buf_bytes(&text), &file);
+    struct file_edit edit = edit_to(n, &text);
+    if (!file_history_settle_edit(row, &edit, &settled)) return;
+    bool is_settled = bytes_equal(buf_bytes(&settled), buf_bytes(&file));
+    /* ACL LOAD of a corrected file ends an edit that group 0 rejects. */
+    if (is_settled || !was_pending) record_users(n, buf_bytes(&settled), row);
+    if (!is_settled) return;
+    e->has_newer_file = false;
+    replace(&e->users_text, buf_bytes(&text));
+    if (e->outdated.size) list_outdated_users(n, row);
+    if (was_pending) refresh_users(n);
 }
 
 static void apply_pending_edit(const struct node *n, struct bytes row, struct users *all)
 {
-    const struct file_edits *e = n->access.edits;
     SCOPED_BUF error = {};
-    struct file_history *h = file_history_decode(row);
-    struct file_edit edit = {buf_bytes(&e->recorded.users), buf_bytes(&e->users_text), e->version,
-                             !has_history(n)};
+    struct file_edit edit = edit_to(n, &n->access.edits->users_text);
     /* After a failure, group 0 reports the same error. The deletions have been applied. */
-    (void)file_history_apply_edit(h, all, &edit, &error);
-    file_history_free(h);
+    (void)file_history_apply_edit(row, &edit, all, &error);
+}
+
+static void end_edit(struct node *n, struct bytes row)
+{
+    check_users(n, row);
+    record_users(n, buf_bytes(&n->access.edits->present.users), row);
+    n->access.edits->looked_epoch = 0;
 }
 
 struct users *file_edits_decode_users(struct node *n, struct bytes row)
 {
     struct file_edits *e = n->access.edits;
     struct users *all = users_decode(row);
-    if (!e->users_are_pending && !e->has_cluster_users) e->version = history_version(row);
-    e->has_cluster_users = n->access.epoch;
-    record_load_if_done(n, row);
     if (e->outdated.size) list_outdated_users(n, row);
-    if (has_arrived(n)) {
-        check_users(n, row);
-        record_users(n, row);
-    }
+    if (has_arrived(n)) end_edit(n, row);
+    if (n->lifecycle.active) node_schedule_tick(n, 0); /* to look before the next edit */
     if (e->users_are_pending) apply_pending_edit(n, row, all);
     return all;
 }
@@ -464,8 +473,7 @@ static void send_early_change(struct node *n)
         n->access.edits->is_sending = true;
         router_send_args(n, 0, "synod|map", words, u ? 5 : 4, on_early_reply, n);
     } else {
-        check_users(n, row);
-        record_users(n, row);
+        end_edit(n, row);
     }
     users_release(stored);
     users_release(edited);
@@ -481,6 +489,7 @@ static void send_users(struct node *n)
                             BYTES("edit"),
                             buf_bytes(&e->recorded.users),
                             buf_bytes(&e->users_text),
+                            buf_bytes(&e->own_history),
                             bytes_of(version, reply_format_i64(version, e->version))};
     n->access.edits->is_sending = true;
     router_send_args(n, 0, "synod|map", words, COUNT_OF(words), on_users_reply, n);
@@ -636,11 +645,16 @@ static bool must_check_users(const struct node *n)
     return !e->has_checked_users && !e->users_are_pending && n->access.epoch;
 }
 
+static bool must_look(const struct node *n)
+{
+    return n->access.edits->looked_epoch != n->ring.epoch;
+}
+
 bool file_edits_have_work(const struct node *n)
 {
     const struct file_edits *e = n->access.edits;
     return n->lifecycle.active && !e->is_sending &&
-           (has_arrived(n) || must_check_users(n) || must_send_users(n) ||
+           (has_arrived(n) || must_look(n) || must_check_users(n) || must_send_users(n) ||
             e->settings_are_pending || !e->has_checked_settings);
 }
 
@@ -649,6 +663,7 @@ void file_edits_tick(struct node *n)
     struct file_edits *e = n->access.edits;
     if (has_arrived(n)) refresh_users(n);
     if (must_check_users(n)) check_users(n, buf_bytes(&n->access.row));
+    if (must_look(n)) look_at_file(n);
     if (must_send_users(n) || e->settings_are_pending) {
         if (n->ring.epoch < e->start_epoch || !node_due(n, e->retry_at)) return;
         e->retry_at = n->now + RETRY_NS;

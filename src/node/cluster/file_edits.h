@@ -9,6 +9,9 @@
  * decided on the edit (redis/acl/file_history.h). Until then the node applies an edit of the users
  * to its own copy, so a removed user cannot log in on it.
  *
+ * A running node *looks* at its ACL file after each change of the map, and records the edits that
+ * the cluster has or has had, as after ACL LOAD. A restart thus does not undo a later command.
+ *
  * Threading: event loop only. */
 #ifndef SYNOD_NODE_CLUSTER_FILE_EDITS_H
 #define SYNOD_NODE_CLUSTER_FILE_EDITS_H
@@ -45,11 +48,8 @@ void file_edits_load_record(struct node *n, struct reader *in);
  * CONFIG SET removes it, so that the value outlasts the file's line. */
 void file_edits_put_origin(struct buf *list, struct parameter p);
 
-/* Notes that ACL LOAD has read this text. It enters the record once the cluster's users match. */
-void file_edits_note_load(struct node *n, struct bytes text);
-/* Notes that ACL SAVE has written this text, which is therefore no edit. Returns the text that the
- * caller must send to group 0 as SAVED, or empty bytes. */
-[[nodiscard]] struct bytes file_edits_note_save(struct node *n, struct bytes text);
+/* Notes that ACL SAVE has written this text, which is therefore no edit. */
+void file_edits_note_save(struct node *n, struct bytes text);
 /* Returns the names of the users whose lines were outdated at this node's start, and still are. */
 [[nodiscard]] struct bytes file_edits_outdated_users(const struct node *n);
 /* Returns the users of a new row of the map as users_decode does, with any pending edit. */

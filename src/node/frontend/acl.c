@@ -155,19 +155,6 @@ static int write_file(struct node *n, struct buf *text)
     return n->config.callbacks.users_file(n->config.callbacks.ctx, true, text);
 }
 
-/* The other nodes and lanes must not take the saved file for an edit. A transaction cannot wait
- * for group 0. */
-static void announce_save(struct local_context *l, struct bytes text)
-{
-    struct bytes saved = file_edits_note_save(l->n, text);
-    struct bytes words[] = {BYTES("users"), acl_first_row(l->n), BYTES("saved"), saved};
-    bool may_wait = l->c->last_command == l->cmd && !l->c->session;
-    if (saved.size && may_wait) return cluster_config_change(l, words, COUNT_OF(words));
-    if (saved.size && l->n->group_count)
-        ring_send_command(l->n, words, COUNT_OF(words), nullptr, nullptr);
-    reply_ok(l->out);
-}
-
 /* ACL LOAD, or ACL SAVE if the handler's variant is set. */
 static void load_or_save(struct local_context *l)
 {
@@ -177,12 +164,12 @@ static void load_or_save(struct local_context *l)
                            "ERR this node was started without --aclfile, so there is no file to "
                            "load or save; users are stored durably in the cluster without one");
     int result = (l->handler->variant ? write_file : acl_read_file)(l->n, &text);
-    if (!result && !l->handler->variant) file_edits_note_load(l->n, buf_bytes(&text));
+    if (!result && l->handler->variant) file_edits_note_save(l->n, buf_bytes(&text));
     if (result)
         reply_errorf(l->out, "ERR cannot access the file given by --aclfile: %s",
                      input_error(result));
     else if (l->handler->variant)
-        announce_save(l, buf_bytes(&text));
+        reply_ok(l->out);
     else
         change_users(l, "load", (struct bytes[]){buf_bytes(&text)}, 1);
 }

@@ -1,428 +1,280 @@
 #include "redis/acl/file_history.h"
 #include "base/hash.h"
-#include "base/mem.h"
 
-constexpr size_t HISTORY_BYTES_MAX = 128 << 10;
-constexpr size_t DIGESTS_MAX = 32;
+constexpr size_t LOSS_BYTES = 12;
 constexpr size_t NAMES_BYTES_MAX = 100;
-constexpr uint64_t UNKNOWN = 0;
-/* The digest of a set of passwords is this plus the hash of each. */
-constexpr uint64_t NO_PASSWORDS = 1;
+/* In place of the version at which a password was lost: no file may bring it back. */
+constexpr uint32_t BY_COMMAND = UINT32_MAX;
 
-enum part : uint8_t { PART_LINE, PART_STATE, PART_PASSWORDS, PART_RIGHTS, PARTS };
-
-struct digests {
-    uint8_t count;
-    uint64_t at[DIGESTS_MAX]; /* the oldest first */
-};
-
-struct entry {
-    uint64_t name;
-    uint64_t current[PARTS];
-    uint32_t since[PARTS];
-    struct digests former; /* also has each single password that a file has removed */
-    struct digests retired;
-};
-
-struct file_history {
-    uint32_t version, next_version;
-    size_t count;
-    struct entry **entry; /* the least recently changed first */
-};
+enum part : uint8_t { PART_STATE, PART_PASSWORDS, PART_RIGHTS, PART_LINE, PART_ONE_PASSWORD };
 
 /* ---- digests ---- */
 
-static bool digests_have(const struct digests *d, uint64_t digest)
-{
-    for (size_t i = 0; i < d->count; i++)
-        if (d->at[i] == digest) return true;
-    return false;
-}
-
-static void digests_remove(struct digests *d, uint64_t digest)
-{
-    uint8_t kept = 0;
-    for (size_t i = 0; i < d->count; i++)
-        if (d->at[i] != digest) d->at[kept++] = d->at[i];
-    d->count = kept;
-}
-
-static void digests_add(struct digests *d, uint64_t digest)
-{
-    digests_remove(d, digest);
-    if (d->count == DIGESTS_MAX) digests_remove(d, d->at[0]);
-    d->at[d->count++] = digest;
-}
-
-/* `nopass` counts as a password. In all of these functions, a user may be nullptr. */
+/* `nopass` counts as a password, and so does the empty one of a user without any. */
 static size_t password_count(const struct user *u)
 {
-    return !u ? 0 : u->nopass ? 1 : u->hashes.size / USER_HASH_SIZE;
+    return u->nopass || !u->hashes.size ? 1 : u->hashes.size / USER_HASH_SIZE;
 }
 
 static struct bytes password_at(const struct user *u, size_t i)
 {
-    return u->nopass ? BYTES("nopass")
-                     : bytes_of(u->hashes.data + i * USER_HASH_SIZE, USER_HASH_SIZE);
+    if (u->nopass || !u->hashes.size) return u->nopass ? BYTES("nopass") : BYTES("");
+    return bytes_of(u->hashes.data + i * USER_HASH_SIZE, USER_HASH_SIZE);
 }
 
+/* `u` may be nullptr. */
 static bool has_password(const struct user *u, struct bytes password)
 {
-    for (size_t i = 0; i < password_count(u); i++)
+    for (size_t i = 0; u && i < password_count(u); i++)
         if (bytes_equal(password_at(u, i), password)) return true;
     return false;
 }
 
-static uint64_t password_digest(struct bytes password)
+static uint64_t digest_with(const struct user *u, enum part part, struct bytes value)
 {
-    return NO_PASSWORDS + hash64_numbered(password, PART_PASSWORDS);
+    return hash64(value, hash64_numbered(bytes_str(u->name), part));
 }
 
 static uint64_t digest_of(const struct user *u, enum part part)
 {
-    SCOPED_BUF text = {};
-    if (u && part == PART_PASSWORDS) {
-        uint64_t sum = NO_PASSWORDS;
-        for (size_t i = 0; i < password_count(u); i++)
-            sum += password_digest(password_at(u, i)) - NO_PASSWORDS;
-        return sum;
+    SCOPED_BUF value = {};
+    if (part == PART_STATE) buf_u8(&value, u->on);
+    if (part == PART_PASSWORDS) {
+        uint64_t sum = 0; /* does not depend on the order */
+        for (size_t i = 0; i < password_count(u); i++) sum += hash64(password_at(u, i), 0);
+        buf_u64(&value, sum);
     }
-    if (u && part == PART_RIGHTS) {
+    if (part == PART_RIGHTS) {
         struct user rights = *u;
         rights.on = rights.nopass = false;
         rights.hashes = (struct buf){};
-        user_describe(&rights, &text);
-    } else {
-        buf_u8(&text, !u ? 0 : part == PART_STATE && u->on ? 2 : 1);
+        user_describe(&rights, &value);
     }
-    return hash64_numbered(buf_bytes(&text), part);
+    return digest_with(u, part, buf_bytes(&value));
 }
 
-/* ---- entries ---- */
-
-static struct entry *append_entry(struct file_history *h, uint64_t name)
+/* A user loses this value when it is created. */
+static uint64_t absence_of(const struct user *u)
 {
-    h->entry = mem_realloc(h->entry, (h->count + 1) * sizeof(struct entry *));
-    struct entry *e = h->entry[h->count++] = mem_zalloc(sizeof *e);
-    e->name = name;
-    return e;
+    return digest_with(u, PART_LINE, BYTES("absent"));
 }
 
-static struct entry *unlink_entry(struct file_history *h, size_t i)
+/* Either user may be nullptr. */
+static bool have_same_part(const struct user *a, const struct user *b, enum part part)
 {
-    struct entry *e = h->entry[i];
-    memmove(h->entry + i, h->entry + i + 1, (--h->count - i) * sizeof(struct entry *));
-    return e;
+    return a && b && digest_of(a, part) == digest_of(b, part);
 }
 
-static uint64_t name_digest(const struct user *u)
-{
-    return hash64(bytes_str(u->name), 0);
-}
+/* ---- the history ---- */
 
-static struct entry *find_entry(const struct file_history *h, const struct user *u)
-{
-    uint64_t name = name_digest(u);
-    for (size_t i = 0; i < h->count; i++)
-        if (h->entry[i]->name == name) return h->entry[i];
-    return nullptr;
-}
+struct history {
+    uint32_t version;
+    uint32_t horizon;     /* all losses after this version are known */
+    struct bytes losses;  /* in the stored form; the last one of a digest counts */
+    struct map by_digest; /* points to the version of each loss in `losses` */
+};
 
-/* Finds or creates the user's entry, and makes it the most recently changed. */
-static struct entry *change_entry(struct file_history *h, const struct user *u)
+static struct history history_of(struct bytes row)
 {
-    uint64_t name = name_digest(u);
-    for (size_t i = 0; i < h->count; i++) {
-        if (h->entry[i]->name != name) continue;
-        struct entry *e = unlink_entry(h, i);
-        return h->entry[h->count++] = e;
-    }
-    return append_entry(h, name);
-}
-
-static bool has_line(const struct entry *e)
-{
-    return e->current[PART_LINE] != UNKNOWN &&
-           e->current[PART_LINE] != digest_of(nullptr, PART_LINE);
-}
-
-static void set_current(struct file_history *h, struct entry *e, const struct user *line,
-                        enum part part)
-{
-    uint64_t digest = digest_of(line, part);
-    if (e->current[part] == digest) return;
-    if (e->current[part] != UNKNOWN) digests_add(&e->former, e->current[part]);
-    e->current[part] = digest;
-    e->since[part] = h->version = h->next_version;
-}
-
-static void set_line(struct file_history *h, struct entry *e, const struct user *line)
-{
-    for (enum part part = 0; part < PARTS; part++) set_current(h, e, line, part);
-}
-
-/* ---- the stored form ---- */
-
-static void read_digests(struct reader *r, struct digests *d)
-{
-    for (uint8_t left = reader_u8(r); left; left--) digests_add(d, reader_u64(r));
-}
-
-static void put_digests(const struct digests *d, struct buf *out)
-{
-    buf_u8(out, d->count);
-    for (size_t i = 0; i < d->count; i++) buf_u64(out, d->at[i]);
-}
-
-struct file_history *file_history_decode(struct bytes row)
-{
-    struct file_history *h = mem_zalloc(sizeof *h);
     struct reader r = reader_of(row);
     (void)reader_u32(&r);
     while (reader_u32(&r)) (void)reader_blob(&r), (void)reader_blob(&r);
-    h->version = reader_u32(&r);
-    h->next_version = h->version + 1;
-    while (!r.bad && reader_remaining(&r)) {
-        struct entry *e = append_entry(h, reader_u64(&r));
-        for (enum part part = 0; part < PARTS; part++)
-            e->current[part] = reader_u64(&r), e->since[part] = reader_u32(&r);
-        read_digests(&r, &e->former);
-        read_digests(&r, &e->retired);
-    }
-    return h;
+    uint32_t version = reader_u32(&r), horizon = reader_u32(&r);
+    if (r.bad) return (struct history){1, 1};
+    size_t size = reader_remaining(&r) / LOSS_BYTES * LOSS_BYTES;
+    return (struct history){version, horizon, reader_take(&r, size)};
 }
 
-static size_t entry_bytes(const struct entry *e)
+static void history_index(struct history *h)
 {
-    return 8 + PARTS * 12 + 2 + 8 * ((size_t)e->former.count + e->retired.count);
-}
-
-static void drop_excess(struct file_history *h)
-{
-    size_t size = 8;
-    for (size_t i = 0; i < h->count; i++) size += entry_bytes(h->entry[i]);
-    for (int pass = 0; pass < 2; pass++)
-        for (size_t i = 0; i < h->count && size > HISTORY_BYTES_MAX; i++) {
-            if (!pass && has_line(h->entry[i])) continue;
-            size -= entry_bytes(h->entry[i]);
-            mem_free(unlink_entry(h, i--));
-        }
-}
-
-void file_history_encode(struct file_history *h, struct buf *row)
-{
-    drop_excess(h);
-    buf_u32(row, 0);
-    buf_u32(row, h->version);
-    for (size_t i = 0; i < h->count; i++) {
-        const struct entry *e = h->entry[i];
-        buf_u64(row, e->name);
-        for (enum part part = 0; part < PARTS; part++)
-            buf_u64(row, e->current[part]), buf_u32(row, e->since[part]);
-        put_digests(&e->former, row);
-        put_digests(&e->retired, row);
+    for (struct reader r = reader_of(h->losses); reader_remaining(&r);) {
+        uint64_t digest = reader_u64(&r);
+        map_put(&h->by_digest, digest, (void *)reader_take(&r, 4).data);
     }
 }
 
-struct file_history *file_history_begin(const struct users *first)
+/* Returns the version at which the value was last lost, or 0. */
+static uint32_t lost_at(const struct history *h, uint64_t digest)
 {
-    struct file_history *h = mem_zalloc(sizeof *h);
-    for (uint32_t i = 0; i < first->count; i++)
-        set_line(h, change_entry(h, first->user[i]), first->user[i]);
-    h->next_version = 1;
-    return h;
+    const uint8_t *at = map_get(&h->by_digest, digest);
+    struct reader r = reader_of(bytes_of(at, at ? 4 : 0));
+    return reader_u32(&r);
 }
 
-void file_history_free(struct file_history *h)
+static uint32_t password_lost_at(const struct history *h, const struct user *u, size_t i)
 {
-    for (size_t i = 0; i < h->count; i++) mem_free(h->entry[i]);
-    mem_free(h->entry);
-    mem_free(h);
+    return lost_at(h, digest_with(u, PART_ONE_PASSWORD, password_at(u, i)));
 }
 
-uint32_t file_history_version(const struct file_history *h)
+uint32_t file_history_version(struct bytes row)
 {
-    return h->version;
+    return history_of(row).version;
 }
 
-/* ---- commands and whole files ---- */
-
-/* Returns the users of an ACL file. *first is 1 if it has no line for `default`, and otherwise 0.
- */
-static struct users *parse_file(struct bytes text, uint32_t *first, struct buf *error)
+static void put_loss(struct buf *losses, uint64_t digest, uint32_t version)
 {
-    struct users *file = users_decode(BYTES(""));
-    struct map named = {};
-    bool good = users_load_lines(file, text, &named, error);
-    *first = !map_get(&named, file->user[0]->id);
-    map_deinit(&named);
-    if (!good) users_release(file);
-    return good ? file : nullptr;
+    buf_u64(losses, digest);
+    buf_u32(losses, version);
 }
 
-bool file_history_note_file(struct file_history *h, struct bytes text, struct buf *error)
+/* `after` is nullptr for a deleted user. */
+static void put_losses(const struct user *before, const struct user *after, uint32_t version,
+                       bool is_command, struct buf *losses)
 {
-    uint32_t first;
-    struct users *file = parse_file(text, &first, error);
-    if (!file) return false;
-    const struct entry *omitted_default = first ? find_entry(h, file->user[0]) : nullptr;
-    for (uint32_t i = first; i < file->count; i++)
-        set_line(h, change_entry(h, file->user[i]), file->user[i]);
-    /* The entries of the file's lines are now the last ones. */
-    for (size_t i = 0; i < h->count - (file->count - first); i++)
-        if (h->entry[i] != omitted_default && has_line(h->entry[i]))
-            set_line(h, h->entry[i], nullptr);
-    users_release(file);
-    return true;
+    for (enum part part = 0; part <= PART_LINE; part++)
+        if (!have_same_part(before, after, part))
+            put_loss(losses, digest_of(before, part), version);
+    for (size_t i = 0; i < password_count(before); i++) {
+        struct bytes password = password_at(before, i);
+        if (!has_password(after, password) && (password.size || !after))
+            put_loss(losses, digest_with(before, PART_ONE_PASSWORD, password),
+                     is_command ? BY_COMMAND : version);
+    }
 }
 
-static void add_lost_passwords(struct digests *d, const struct user *before,
-                               const struct user *after)
+/* Appends the losses that no later one repeats, and returns the horizon that they have. */
+static uint32_t keep_newest_losses(const struct history *h, struct buf *kept)
 {
-    for (size_t i = 0; i < password_count(before); i++)
-        if (!has_password(after, password_at(before, i)))
-            digests_add(d, password_digest(password_at(before, i)));
+    uint32_t horizon = h->horizon;
+    size_t left = h->by_digest.count;
+    for (struct reader r = reader_of(h->losses); reader_remaining(&r);) {
+        uint64_t digest = reader_u64(&r);
+        if (reader_take(&r, 4).data != map_get(&h->by_digest, digest)) continue;
+        uint32_t version = lost_at(h, digest);
+        if (left-- <= FILE_HISTORY_LOSSES_MAX)
+            put_loss(kept, digest, version);
+        else if (version != BY_COMMAND) /* a loss with its version precedes such a one */
+            horizon = version;
+    }
+    return horizon;
 }
 
-static void note_command(struct file_history *h, const struct user *before,
-                         const struct user *after)
+void file_history_append(struct bytes row, const struct users *before, const struct users *after,
+                         bool is_command, struct buf *out)
 {
-    uint64_t passwords = digest_of(before, PART_PASSWORDS);
-    if (passwords == digest_of(after, PART_PASSWORDS)) return;
-    struct entry *e = change_entry(h, before);
-    /* A deletion spares the current line, so that removing and restoring it creates the user. */
-    uint64_t spared = after ? UNKNOWN : e->current[PART_PASSWORDS];
-    if (passwords == spared) return;
-    bool was_retired = digests_have(&e->retired, spared);
-    add_lost_passwords(&e->retired, before, after);
-    if (!was_retired) digests_remove(&e->retired, spared);
-    if (!after && !password_count(before)) digests_add(&e->retired, NO_PASSWORDS);
-}
-
-/* Another node's file may have the values that commands had given. */
-static void note_replacement(struct file_history *h, const struct user *before,
-                             const struct user *after)
-{
-    if (users_have_same_rules(before, after)) return;
-    struct entry *e = change_entry(h, before);
-    for (enum part part = 0; part < PARTS; part++)
-        if (digest_of(before, part) != digest_of(after, part))
-            digests_add(&e->former, digest_of(before, part));
-    add_lost_passwords(&e->former, before, after);
-    if (!after) set_line(h, e, nullptr);
-}
-
-void file_history_note_change(struct file_history *h, const struct users *before,
-                              const struct users *after, bool is_command)
-{
+    struct history h = history_of(row);
+    SCOPED_BUF losses = buf_copy(h.losses), kept = {};
+    h.version += h.version < BY_COMMAND - 1;
     for (uint32_t i = 0; i < before->count; i++) {
-        const struct user *u = before->user[i];
-        (is_command ? note_command : note_replacement)(h, u, map_get(&after->by_id, u->id));
+        const struct user *u = before->user[i], *now = users_find(after, bytes_str(u->name));
+        if (!users_have_same_rules(u, now)) put_losses(u, now, h.version, is_command, &losses);
     }
-    for (uint32_t i = 0; i < after->count; i++) {
-        const struct user *u = after->user[i];
-        struct entry *e = find_entry(h, u);
-        for (size_t k = 0; e && k < password_count(u); k++)
-            digests_remove(&e->retired, password_digest(password_at(u, k)));
-    }
+    for (uint32_t i = 0; i < after->count; i++)
+        if (!users_find(before, bytes_str(after->user[i]->name)))
+            put_loss(&losses, absence_of(after->user[i]), h.version);
+    h.losses = buf_bytes(&losses);
+    history_index(&h);
+    buf_u32(out, 0);
+    buf_u32(out, h.version);
+    buf_u32(out, keep_newest_losses(&h, &kept));
+    buf_append_bytes(out, buf_bytes(&kept));
+    map_deinit(&h.by_digest);
 }
 
 /* ---- edits ---- */
 
-/* The edit of one line. Each of the users may be nullptr. */
-struct line_edit {
-    struct file_history *history;
-    struct entry *entry;
-    const struct user *before, *after, *user;
+struct edit {
+    struct history cluster, own;
     uint32_t version;
-    bool lacks_history;
+    struct users *former, *present;
+    uint32_t first; /* 1 if the present file has no line for `default`, and otherwise 0 */
+    /* The user in question: its former line, its present line, and the cluster's user. The first
+     * and the last may be nullptr. */
+    const struct user *before, *after, *user;
 };
 
-static bool was_current(const struct line_edit *l, enum part part)
+/* Call edit_end also after a failure. */
+static bool edit_begin(struct edit *e, struct bytes row, const struct file_edit *from,
+                       struct buf *error)
 {
-    return l->entry->current[part] == digest_of(l->before, part);
+    struct map named = {};
+    *e = (struct edit){history_of(row), history_of(from->own_history), from->version,
+                       users_decode(from->before), users_decode(BYTES(""))};
+    history_index(&e->cluster);
+    history_index(&e->own);
+    bool good = users_load_lines(e->present, from->after, &named, error);
+    e->first = !map_get(&named, e->present->user[0]->id);
+    map_deinit(&named);
+    return good;
 }
 
-static bool is_former(const struct line_edit *l, enum part part)
+static void edit_end(struct edit *e)
 {
-    for (size_t i = 0; part == PART_PASSWORDS && i < password_count(l->after); i++) {
-        struct bytes password = password_at(l->after, i);
-        if (!has_password(l->user, password) &&
-            digests_have(&l->entry->former, password_digest(password)))
-            return true;
+    map_deinit(&e->cluster.by_digest);
+    map_deinit(&e->own.by_digest);
+    users_release(e->former);
+    users_release(e->present);
+}
+
+/* Returns true if the line has been edited. */
+static bool select_line(struct edit *e, uint32_t index, const struct users *all)
+{
+    e->after = e->present->user[index];
+    e->before = users_find(e->former, bytes_str(e->after->name));
+    e->user = users_find(all, bytes_str(e->after->name));
+    return !users_have_same_rules(e->before, e->after);
+}
+
+static bool lacks_history(const struct edit *e)
+{
+    return e->version < e->cluster.horizon;
+}
+
+static bool is_superseded(const struct edit *e, const struct user *line, enum part part)
+{
+    return lost_at(&e->cluster, digest_of(line, part)) > e->version;
+}
+
+static bool may_replace(const struct edit *e, enum part part)
+{
+    return !have_same_part(e->before, e->after, part) && !is_superseded(e, e->after, part) &&
+           (!lacks_history(e) || have_same_part(e->before, e->user, part));
+}
+
+static bool may_return(const struct edit *e, size_t password)
+{
+    uint32_t lost = password_lost_at(&e->cluster, e->after, password);
+    if (has_password(e->before, password_at(e->after, password))) return false; /* not edited */
+    return !lost || (lost <= e->version && password_lost_at(&e->own, e->after, password));
+}
+
+static void add_password(struct user *to, struct bytes password)
+{
+    if (password.size == USER_HASH_SIZE)
+        buf_append_bytes(&to->hashes, password);
+    else
+        to->nopass = password.size;
+}
+
+/* Adds the line's passwords that are allowed. Returns false if the line is outdated: it has a
+ * password that is not, and none that is new. */
+static bool take_passwords(const struct edit *e, struct user *to)
+{
+    bool has_new = false, has_refused = false;
+    for (size_t i = 0; i < password_count(e->after); i++) {
+        struct bytes password = password_at(e->after, i);
+        bool is_new = !has_password(e->user, password);
+        bool is_refused = is_new && (password.size || !e->user) && !may_return(e, i);
+        has_refused |= is_refused;
+        has_new |= is_new && !is_refused;
+        if (!is_refused) add_password(to, password);
     }
-    return digests_have(&l->entry->former, digest_of(l->after, part));
+    return has_new || !has_refused;
 }
 
-static bool ends_logins(const struct line_edit *l, enum part part)
+/* Sets the user's passwords, except those that have left its line. */
+static void keep_passwords(const struct edit *e, struct user *to)
 {
-    if (part == PART_LINE) return !l->after;
-    return part == PART_STATE && l->before && l->after && !l->after->on;
-}
-
-static bool is_new(const struct line_edit *l, enum part part)
-{
-    const struct entry *e = l->entry;
-    uint64_t digest = digest_of(l->after, part);
-    if (digest_of(l->before, part) == digest) return false;
-    if (e->current[part] == digest) return ends_logins(l, part);
-    if (l->lacks_history)
-        return l->before && digest_of(l->user, part) == digest_of(l->before, part);
-    return !is_former(l, part) || (was_current(l, part) && l->version >= e->since[part]);
-}
-
-static size_t count_retired(const struct entry *e, const struct user *line)
-{
-    size_t count = 0;
-    for (size_t i = 0; i < password_count(line); i++)
-        count += digests_have(&e->retired, password_digest(password_at(line, i)));
-    return count;
-}
-
-/* Returns true if the line may be that of a user that a command has deleted. */
-static bool is_retired(const struct entry *e, const struct user *line)
-{
-    return password_count(line) ? count_retired(e, line) == password_count(line)
-                                : digests_have(&e->retired, NO_PASSWORDS);
-}
-
-/* Gives `to` the line's passwords that are not retired. Returns false if all of them are. */
-static bool take_passwords(const struct line_edit *l, struct user *to, struct buf *hashes)
-{
-    const struct digests *retired = &l->entry->retired;
-    for (size_t i = 0; i < password_count(l->after); i++)
-        if (!digests_have(retired, password_digest(password_at(l->after, i))))
-            buf_append_bytes(hashes, password_at(l->after, i));
-    if (!hashes->size && password_count(l->after)) return false;
-    to->nopass = l->after->nopass;
-    to->hashes = to->nopass ? (struct buf){} : *hashes;
-    return true;
-}
-
-/* Returns true if commands have made the same change of passwords, as in docs/how-to/rotate.md.
- * The user's further passwords may then belong to the next rotation. */
-static bool follows_commands(const struct line_edit *l, const struct user *wanted)
-{
-    for (size_t i = 0; i < password_count(wanted); i++)
-        if (!has_password(l->user, password_at(wanted, i))) return false;
-    for (size_t i = 0; i < password_count(l->before); i++) {
-        struct bytes password = password_at(l->before, i);
-        if (has_password(l->user, password) && !has_password(wanted, password)) return false;
+    to->nopass = false;
+    buf_clear(&to->hashes);
+    for (size_t i = 0; i < password_count(e->user); i++) {
+        struct bytes password = password_at(e->user, i);
+        if (!has_password(e->before, password) || has_password(e->after, password))
+            add_password(to, password);
     }
-    return password_count(wanted) && password_count(wanted) < password_count(l->user);
 }
 
-static void edit_passwords(const struct line_edit *l, struct user *result, struct buf *hashes)
-{
-    struct user wanted = *result;
-    if (was_current(l, PART_PASSWORDS)) add_lost_passwords(&l->entry->retired, l->before, l->user);
-    if (take_passwords(l, &wanted, hashes) && !follows_commands(l, &wanted))
-        *result = wanted;
-    else if (!was_current(l, PART_PASSWORDS))
-        return; /* only a node that had the current passwords knows which the edit removes */
-    set_current(l->history, l->entry, l->after, PART_PASSWORDS);
-}
-
+/* `with` may share its memory with the user that it replaces. */
 static bool replace_user(struct users *all, const struct user *with, struct buf *error)
 {
     SCOPED_BUF rules = {};
@@ -431,119 +283,109 @@ static bool replace_user(struct users *all, const struct user *with, struct buf 
            users_set(all, bytes_str(with->name), buf_bytes(&rules), error);
 }
 
-/* In these two functions, `result` shares the memory of the users whose parts it takes. */
-static bool add_line(const struct line_edit *l, struct users *all, struct buf *error)
+static bool apply_line(const struct edit *e, struct users *all, struct buf *error)
 {
-    SCOPED_BUF hashes = {};
-    struct user result = *l->after;
-    if (!l->user && is_retired(l->entry, l->after)) return true;
-    if (!take_passwords(l, &result, &hashes) && l->user)
-        result.nopass = l->user->nopass, result.hashes = l->user->hashes;
-    set_line(l->history, l->entry, l->after);
-    return replace_user(all, &result, error);
-}
-
-static bool change_line(const struct line_edit *l, struct users *all, struct buf *error)
-{
-    SCOPED_BUF hashes = {};
-    if (!l->user) { /* a command has deleted it */
-        for (enum part part = 0; part < PARTS; part++)
-            if (is_new(l, part)) set_current(l->history, l->entry, l->after, part);
+    if (!e->user && (e->before || lacks_history(e) || is_superseded(e, e->after, PART_LINE)))
         return true;
-    }
-    bool state = is_new(l, PART_STATE), rights = is_new(l, PART_RIGHTS);
-    struct user result = *(rights ? l->after : l->user);
-    result.on = (state ? l->after : l->user)->on;
-    result.nopass = l->user->nopass, result.hashes = l->user->hashes;
-    if (is_new(l, PART_PASSWORDS)) edit_passwords(l, &result, &hashes);
-    if (state) set_current(l->history, l->entry, l->after, PART_STATE);
-    if (rights) set_current(l->history, l->entry, l->after, PART_RIGHTS);
-    return replace_user(all, &result, error);
-}
-
-static bool edit_line(struct line_edit l, struct users *all, struct buf *error)
-{
-    const struct user *named = l.after ? l.after : l.before;
-    if (users_have_same_rules(l.before, l.after)) return true;
-    struct user *u = users_find(all, bytes_str(named->name));
-    l.user = u;
-    l.entry = change_entry(l.history, named);
-    for (enum part part = 0; part < PARTS; part++)
-        if (l.entry->current[part] == UNKNOWN &&
-            digest_of(l.before, part) != digest_of(l.after, part))
-            l.entry->current[part] = digest_of(l.before, part);
-    bool lacks_line = l.entry->current[PART_LINE] == digest_of(nullptr, PART_LINE);
-    /* A line that could not create its user counts as new after each edit. */
-    if (lacks_line && !u && l.before && is_retired(l.entry, l.before)) l.before = nullptr;
-    if (!is_new(&l, PART_LINE)) return !l.after || lacks_line || change_line(&l, all, error);
-    if (l.after) return add_line(&l, all, error);
-    set_line(l.history, l.entry, nullptr);
-    if (u) users_remove(all, u);
-    return true;
-}
-
-bool file_history_apply_edit(struct file_history *h, struct users *all,
-                             const struct file_edit *edit, struct buf *error)
-{
-    uint32_t first;
-    struct users *new = parse_file(edit->after, &first, error);
-    if (!new) return false;
-    struct users *old = users_decode(edit->before);
-    struct line_edit l = {h, .version = edit->version,
-                          .lacks_history = edit->is_early && !h->count};
-    bool good = true;
-    for (uint32_t i = 1; good && i < old->count; i++) {
-        l.before = old->user[i];
-        if (!users_find(new, bytes_str(l.before->name))) good = edit_line(l, all, error);
-    }
-    for (uint32_t i = first; good && i < new->count; i++) {
-        l.after = new->user[i];
-        l.before = users_find(old, bytes_str(l.after->name));
-        good = edit_line(l, all, error);
-    }
-    users_release(old);
-    users_release(new);
+    bool disables = !e->after->on && !have_same_part(e->before, e->after, PART_STATE);
+    struct user result = *(!e->user || may_replace(e, PART_RIGHTS) ? e->after : e->user);
+    result.on = (!e->user || disables || may_replace(e, PART_STATE) ? e->after : e->user)->on;
+    result.nopass = false, result.hashes = (struct buf){};
+    bool takes = (!e->user || may_replace(e, PART_PASSWORDS)) && take_passwords(e, &result);
+    if (!takes && e->user) keep_passwords(e, &result);
+    bool good = (!takes && !e->user) || replace_user(all, &result, error);
+    buf_deinit(&result.hashes);
     return good;
 }
 
-static bool is_outdated(const struct entry *e, const struct user *before, const struct user *after,
-                        enum part part)
+bool file_history_apply_edit(struct bytes row, const struct file_edit *edit, struct users *all,
+                             struct buf *error)
 {
-    uint64_t digest = digest_of(after, part);
-    bool is_edited = digest != digest_of(before, part);
-    if (part == PART_PASSWORDS && is_edited && count_retired(e, after)) return true;
-    if (e->current[part] == UNKNOWN || e->current[part] == digest) return false;
-    /* In the line of `default`, nopass may stand for a saved requirepass. */
-    bool may_be_option =
-        part == PART_PASSWORDS && after && after->nopass && after == after->owner->user[0];
-    return is_edited || (digests_have(&e->former, digest) && !may_be_option);
+    struct edit e;
+    bool good = edit_begin(&e, row, edit, error);
+    for (uint32_t i = 1; good && i < e.former->count; i++) {
+        struct bytes name = bytes_str(e.former->user[i]->name);
+        struct user *u = users_find(all, name);
+        if (u && !users_find(e.present, name)) users_remove(all, u);
+    }
+    for (uint32_t i = e.first; good && i < e.present->count; i++)
+        if (select_line(&e, i, all)) good = apply_line(&e, all, error);
+    edit_end(&e);
+    return good;
 }
 
-static void list_if_outdated(const struct file_history *h, const struct user *before,
-                             const struct user *after, struct buf *names)
+/* Returns the line whose value of the part a restart must compare with the present one. For a new
+ * line, that is the cluster's user. */
+static const struct user *settled_part(const struct edit *e, enum part part)
 {
-    const struct user *named = after ? after : before;
-    const struct entry *e = find_entry(h, named);
-    bool is_listed = !e && !before;
-    for (enum part part = 0; e && part < PARTS; part++)
-        is_listed |= is_outdated(e, before, after, part);
-    if (is_listed && names->size < NAMES_BYTES_MAX)
-        buf_printf(names, "%s%s", names->size ? ", " : "", named->name);
+    if (have_same_part(e->user, e->after, part) || is_superseded(e, e->after, part))
+        return e->after;
+    return e->before ? e->before : e->user;
 }
 
-void file_history_list_outdated(const struct file_history *h, const struct file_edit *edit,
-                                struct buf *names)
+static bool settle_line(const struct edit *e, struct users *settled, struct buf *error)
+{
+    if (!e->before && !e->user) {
+        if (!is_superseded(e, e->after, PART_LINE))
+            users_remove(settled, users_find(settled, bytes_str(e->after->name)));
+        return true;
+    }
+    const struct user *passwords = settled_part(e, PART_PASSWORDS);
+    struct user result = *settled_part(e, PART_RIGHTS);
+    result.on = settled_part(e, PART_STATE)->on;
+    /* The passwords of the cluster's user have not left a new line. */
+    result.nopass = passwords != e->user && passwords->nopass;
+    result.hashes = passwords != e->user ? passwords->hashes : (struct buf){};
+    return users_have_same_rules(&result, e->after) || replace_user(settled, &result, error);
+}
+
+bool file_history_settle_edit(struct bytes row, const struct file_edit *edit, struct buf *settled)
 {
     SCOPED_BUF error = {};
-    uint32_t first;
-    struct users *new = parse_file(edit->after, &first, &error);
-    if (!new) return;
-    struct users *old = users_decode(edit->before);
-    for (uint32_t i = first; i < new->count; i++)
-        list_if_outdated(h, users_find(old, bytes_str(new->user[i]->name)), new->user[i], names);
-    for (uint32_t i = 1; i < old->count; i++)
-        if (!users_find(new, bytes_str(old->user[i]->name)))
-            list_if_outdated(h, old->user[i], nullptr, names);
-    users_release(old);
-    users_release(new);
+    struct edit e;
+    struct users *all = users_decode(row), *result = users_decode(BYTES(""));
+    bool good = edit_begin(&e, row, edit, &error) && users_load(result, edit->after, &error);
+    for (uint32_t i = e.first; good && i < e.present->count; i++)
+        if (select_line(&e, i, all)) good = settle_line(&e, result, &error);
+    for (uint32_t i = 1; good && i < e.former->count; i++) {
+        const struct user *u = e.former->user[i];
+        if (!users_find(e.present, bytes_str(u->name)) && users_find(all, bytes_str(u->name)) &&
+            lost_at(&e.cluster, absence_of(u)) <= e.version)
+            good = replace_user(result, u, &error);
+    }
+    if (good) users_encode(result, settled);
+    edit_end(&e);
+    users_release(all);
+    users_release(result);
+    return good;
+}
+
+static bool is_outdated(const struct edit *e)
+{
+    for (enum part part = 0; part <= PART_LINE; part++)
+        if (!have_same_part(e->before, e->after, part) && !have_same_part(e->user, e->after, part))
+            return true;
+    for (size_t i = 0; i < password_count(e->after); i++) {
+        struct bytes password = password_at(e->after, i);
+        uint32_t lost = password_lost_at(&e->cluster, e->after, i);
+        /* In the line of `default`, nopass may stand for a saved requirepass. */
+        bool may_be_option = e->after->nopass && e->after == e->present->user[0];
+        if (lost && lost != BY_COMMAND && !has_password(e->user, password) && !may_be_option)
+            return true;
+    }
+    return false;
+}
+
+void file_history_list_outdated(struct bytes row, const struct file_edit *edit, struct buf *names)
+{
+    SCOPED_BUF error = {};
+    struct edit e;
+    struct users *all = users_decode(row);
+    bool good = edit_begin(&e, row, edit, &error);
+    for (uint32_t i = e.first; good && i < e.present->count && names->size < NAMES_BYTES_MAX; i++) {
+        (void)select_line(&e, i, all);
+        if (is_outdated(&e)) buf_printf(names, "%s%s", names->size ? ", " : "", e.after->name);
+    }
+    edit_end(&e);
+    users_release(all);
 }

@@ -1,4 +1,5 @@
 #include "redis/acl/users.h"
+#include "base/hash.h"
 #include "base/mem.h"
 #include "redis/acl/file_history.h"
 #include "redis/internal/cluster_map_rows.h"
@@ -18,6 +19,9 @@ const uint32_t *users_categories(struct users *all)
 
 struct user *users_find(const struct users *all, struct bytes name)
 {
+    struct user *u = map_get(&all->by_name, hash64(name, 0));
+    if (u && bytes_equal(name, bytes_str(u->name))) return u;
+    if (all->by_name.count == all->count) return NULL;
     for (uint32_t i = 0; i < all->count; i++)
         if (bytes_equal(name, bytes_str(all->user[i]->name))) return all->user[i];
     return NULL;
@@ -29,6 +33,7 @@ static struct user *add_user(struct users *all, uint32_t id, struct bytes name)
     user_init(u, all, id, name);
     all->user = mem_realloc(all->user, (all->count + 1) * sizeof(struct user *));
     map_put(&all->by_id, id, u);
+    map_put(&all->by_name, hash64(name, 0), u);
     all->cache[id % USERS_CACHE_SIZE] = u;
     return all->user[all->count++] = u;
 }
@@ -39,6 +44,7 @@ void users_remove(struct users *all, struct user *u)
     while (all->user[at] != u) at--;
     all->user[at] = all->user[all->count];
     (void)map_remove(&all->by_id, u->id);
+    (void)map_remove(&all->by_name, hash64(bytes_str(u->name), 0));
     all->cache[u->id % USERS_CACHE_SIZE] = NULL;
     user_deinit(u);
     mem_free(u);
@@ -85,6 +91,7 @@ void users_release(struct users *all)
     while (all->count) users_remove(all, all->user[all->count - 1]);
     user_deinit(&all->unknown_user);
     map_deinit(&all->by_id);
+    map_deinit(&all->by_name);
     mem_free(all->user);
     mem_free(all->categories);
     mem_free(all);
@@ -179,19 +186,16 @@ bool users_have_same_rules(const struct user *a, const struct user *b)
 
 /* ---- SYNOD MAP USERS ---- */
 
-static bool apply_change(struct users *all, struct file_history *history, const struct cmd_args *a,
+static bool apply_change(struct users *all, struct bytes row, const struct cmd_args *a,
                          struct buf *error)
 {
     if (arg_is(a, 4, "set") && a->count == 7)
         return users_set(all, a->v[5], a->v[6], error) && user_check_names(a->v[6], error);
-    if (arg_is(a, 4, "load") && a->count == 6)
-        return users_load(all, a->v[5], error) && file_history_note_file(history, a->v[5], error);
-    if (arg_is(a, 4, "saved") && a->count == 6)
-        return file_history_note_file(history, a->v[5], error);
+    if (arg_is(a, 4, "load") && a->count == 6) return users_load(all, a->v[5], error);
     int64_t version;
-    if (arg_is(a, 4, "edit") && a->count == 8 && bytes_to_i64(a->v[7], &version))
+    if (arg_is(a, 4, "edit") && a->count == 9 && bytes_to_i64(a->v[8], &version))
         return file_history_apply_edit(
-            history, all, &(struct file_edit){a->v[5], a->v[6], (uint32_t)version}, error);
+            row, &(struct file_edit){a->v[5], a->v[6], a->v[7], (uint32_t)version}, all, error);
     for (uint32_t i = 5; i < a->count && arg_is(a, 4, "del"); i++) {
         struct user *u = users_find(all, a->v[i]);
         if (u == all->user[0]) return FAIL("The 'default' user cannot be removed");
@@ -220,9 +224,7 @@ bool map_change_users(struct map_change *c, const struct cmd_args *a, uint32_t *
     if (found == ROW_MISS) return false;
     struct bytes stored = found == ROW_FOUND ? row.users.list : a->v[3];
     struct users *before = users_decode(stored), *all = users_decode(stored);
-    struct file_history *history =
-        found == ROW_FOUND ? file_history_decode(stored) : file_history_begin(before);
-    if (apply_change(all, history, a, &error)) users_encode(all, &list);
+    if (apply_change(all, stored, a, &error)) users_encode(all, &list);
     if (!error.size && required_cluster_version(all) > c->settings.cluster_version)
         buf_printf(&error,
                    "a rule names a command that needs cluster version %u; retry after "
@@ -232,16 +234,13 @@ bool map_change_users(struct map_change *c, const struct cmd_args *a, uint32_t *
         buf_printf(&error, "The ACL rules of all users together exceed the limit of 256 KiB; "
                            "remove users or rules");
     bool good = !error.size;
-    if (good && c->settings.cluster_version >= FILE_HISTORY_CLUSTER_VERSION) {
-        file_history_note_change(history, before, all, arg_is(a, 4, "set") || arg_is(a, 4, "del"));
-        file_history_encode(history, &list);
-    }
+    if (good && c->settings.cluster_version >= FILE_HISTORY_CLUSTER_VERSION)
+        file_history_append(stored, before, all, arg_is(a, 4, "set") || arg_is(a, 4, "del"), &list);
     if (good)
         map_put_row(c, &(struct ring_row){RING_ROW_USERS, .users.list = buf_bytes(&list)});
     else
         reply_failf(c->out, FAILURE_UNAVAILABLE, "%.*s", (int)error.size, error.data);
     *removed = before->count - all->count;
-    file_history_free(history);
     users_release(before);
     users_release(all);
     buf_deinit(&error);
@@ -255,8 +254,7 @@ void map_users(struct view *v, const struct cmd_args *a, struct reply *out)
     uint32_t removed;
     if (!map_change_begin(&c, v, out)) return;
     if (a->count < 5) return reply_error(out, ERR_SYNTAX);
-    if (!arg_is(a, 4, "keep") && !arg_is(a, 4, "saved") && !follow_admits_map_change(v, out))
-        return;
+    if (!arg_is(a, 4, "keep") && !follow_admits_map_change(v, out)) return;
     if (!map_change_users(&c, a, &removed)) return;
     map_change_end_with_epoch(&c);
     arg_is(a, 4, "del") ? reply_i64(out, removed) : reply_ok(out);

@@ -21,6 +21,7 @@ struct users {
     uint32_t refcount, last_id, count;
     struct user **user; /* user[0] is `default` */
     struct map by_id;
+    struct map by_name; /* by its hash; of two names with the same hash, it has one */
     /* Cache that speeds up the lookup of a user by id, indexed by the low bits of the id. */
     const struct user *cache[USERS_CACHE_SIZE];
     struct user unknown_user;
@@ -82,9 +83,9 @@ static inline const struct user *users_by_request_id(const struct users *all, ui
 /* Implements the internal command that changes the user table:
  *
  *   SYNOD MAP USERS first <KEEP | SET name rules | DEL name ... | LOAD text |
- *                          SAVED text | EDIT before after version>
+ *                          EDIT before after own-history version>
  *
- * SAVED and EDIT need cluster version 28 (file_history.h).
+ * EDIT needs cluster version 28 (file_history.h).
  * `first` is the initial row, used only if the cluster map has no user row yet. The change is
  * recorded as a change of cluster settings (map_change_end_with_epoch). */
 void map_users(struct view *v, const struct cmd_args *a, struct reply *out);
