@@ -8,7 +8,8 @@
 
 #include <stdio.h>
 
-#define VALUE_BYTES_MAX 200
+#define VALUE_BYTES_MAX  200
+#define PRIMARY_PASSWORD PARAMETER_AGREED_PREFIX "requirepass-of-primary"
 
 #define SHOWN(b) (int)(b).size, (const char *)(b).data
 
@@ -92,6 +93,39 @@ struct bytes agreed_option_recorded(const struct node *n, size_t i)
 struct bytes agreed_options_own(const struct node *n)
 {
     return buf_bytes(&n->cluster.options);
+}
+
+/* ---- the password of a standby's primary ---- */
+
+static bool requires_password(struct bytes parameters)
+{
+    return parameters_find(parameters, BYTES(PRIMARY_PASSWORD), &(struct bytes){0});
+}
+
+bool agreed_options_lack_password(const struct node *n)
+{
+    return !n->access.password.size && requires_password(buf_bytes(&n->cluster.settings->cluster));
+}
+
+void agreed_options_note_primary(struct bytes primary, struct buf *standby)
+{
+    char name[SETTING_NAME_SIZE];
+    bool is_protected = requires_password(primary) ||
+                        parameters_find(primary, record_name(PASSWORD, name), &(struct bytes){0});
+    SCOPED_BUF entry = {0};
+    parameters_append(&entry, BYTES(PRIMARY_PASSWORD), BYTES("yes"));
+    parameters_update(standby, is_protected ? buf_bytes(&entry) : BYTES(""),
+                      is_protected ? BYTES("") : buf_bytes(&entry));
+}
+
+bool agreed_options_apply_row(struct node *n, const struct ring_parameters *row)
+{
+    bool lacked = agreed_options_lack_password(n);
+    if (!settings_apply_row(n, row)) return false;
+    if (lacked == agreed_options_lack_password(n)) return true;
+    SCOPED_BUF users = buf_copy(buf_bytes(&n->access.row));
+    n->hooks.cluster->users_changed(n, buf_bytes(&users));
+    return true;
 }
 
 /* ---- comparing nodes ---- */
@@ -266,6 +300,8 @@ bool agreed_options_list_changes(const struct node *n, struct buf *set, struct b
         bool is_initial = bytes_equal(own, bytes_str(options[i].initial));
         parameters_append(is_initial ? removed : set, record_name(i, name), own);
         ends_change |= is_changing(n, i);
+        if (i == PASSWORD && is_initial && is_changing(n, i))
+            parameters_append(removed, BYTES(PRIMARY_PASSWORD), own);
     }
     if (ends_change)
         parameters_append(changing.size ? set : removed,

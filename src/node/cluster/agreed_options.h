@@ -17,6 +17,8 @@
 
 #include "node/node.h"
 
+struct ring_parameters;
+
 /* Appends a node's values as a list (ring/parameters.h). It reads only the fields of `config` that
  * come from options, and `encrypts` replaces config->keyring. Any thread may call it. */
 void agreed_options_encode(const struct node_config *config, bool encrypts, struct buf *list);
@@ -27,6 +29,15 @@ struct bytes agreed_option_recorded(const struct node *n, size_t i);
 
 /* The option requirepass applies only while the cluster's default user lacks a password. */
 bool agreed_options_password_applies(const struct node *n);
+/* Returns true if the cluster is or was a standby of one with requirepass, and this node lacks that
+ * option. `default` then accepts no login without a password. An announced removal of the option
+ * from all nodes ends that requirement. */
+bool agreed_options_lack_password(const struct node *n);
+/* Adds that requirement to a standby's parameters or removes it, as those of its primary
+ * demand. Any thread may call it. */
+void agreed_options_note_primary(struct bytes primary, struct buf *standby);
+/* Like settings_apply_row, but also applies that requirement. */
+bool agreed_options_apply_row(struct node *n, const struct ring_parameters *row);
 /* Returns this node's list. */
 struct bytes agreed_options_own(const struct node *n);
 

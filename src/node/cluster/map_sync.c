@@ -184,7 +184,7 @@ void ring_apply_row(struct node *n, const struct ring_row *row)
         n->hooks.cluster->users_changed(n, row->users.list);
         break;
     case RING_ROW_PARAMETERS:
-        if (!settings_apply_row(n, &row->parameters)) return;
+        if (!agreed_options_apply_row(n, &row->parameters)) return;
         note_changed_rules(n, row->parameters.epoch);
         break;
     case RING_ROW_COLOCATION: return; /* the identity has the same rules (colocation_rules.c) */

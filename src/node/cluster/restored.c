@@ -11,6 +11,7 @@
 #include "base/mem.h"
 #include "node/cluster/cluster.h"
 #include "node/core/settings.h"
+#include "node/cluster/agreed_options.h"
 #include "redis/command/follow.h"
 #include "redis/encoding/object.h"
 #include "redis/index/catalog_row.h"
@@ -414,6 +415,14 @@ bool restored_colocation(struct node *n, struct colocation *rules, char *error, 
     return true;
 }
 
+static bool is_restored_standby(const struct node *n)
+{
+    struct inventory v;
+    bool is_standby = inventory_read(n, &v) && v.all.follow_epoch;
+    buf_deinit(&v.record);
+    return is_standby;
+}
+
 /* The colocation rules are already in the node's identity. */
 static void adopt_row(struct node *n, const struct origin *o, struct ring_row *row)
 {
@@ -425,8 +434,11 @@ static void adopt_row(struct node *n, const struct origin *o, struct ring_row *r
         n->hooks.cluster->users_changed(n, row->users.list);
         n->cluster.map.dirty = true;
     } else if (row->type == RING_ROW_PARAMETERS) {
+        SCOPED_BUF list = buf_copy(row->parameters.list);
+        if (is_restored_standby(n)) agreed_options_note_primary(row->parameters.list, &list);
         row->parameters.epoch = FIRST_MAP_EPOCH;
-        n->cluster.map.dirty |= settings_apply_row(n, &row->parameters);
+        row->parameters.list = buf_bytes(&list);
+        n->cluster.map.dirty |= agreed_options_apply_row(n, &row->parameters);
     }
 }
 

@@ -10,6 +10,7 @@
 #include "redis/command/database.h"
 #include "redis/command/idempotency.h"
 #include "redis/command/multi.h"
+#include "node/cluster/agreed_options.h"
 #include "node/cluster/file_edits.h"
 
 #include <openssl/crypto.h>
@@ -395,6 +396,12 @@ void auth_apply_users(struct node *n, struct bytes row)
     all->on_script_call = audit_script_command;
     all->ctx = n;
     if (all->user[0]->nopass) apply_rules(all->user[0], buf_bytes(&a->password));
+    if (needs_no_password(all->user[0]) && agreed_options_lack_password(n)) {
+        apply_rules(all->user[0], BYTES("resetpass"));
+        node_log(n, LOG_LEVEL_ERROR,
+                 "the default user cannot log in, because this cluster's data comes from a primary "
+                 "with requirepass, and this node has none; restart it with that option");
+    }
     if (overrides_password_option(n, all) && !overrides_password_option(n, old))
         node_log(n, LOG_LEVEL_WARN,
                  "this node's option requirepass has no effect, because the default user has "

@@ -5,6 +5,7 @@
 #include "redis/command/follow.h"
 #include "redis/command/scan_txn.h"
 #include "redis/encoding/object.h"
+#include "node/cluster/agreed_options.h"
 #include "redis/internal/cluster_map_rows.h"
 #include "features/backup/standby/role.h"
 #include "redis/index/catalog_row.h"
@@ -430,6 +431,7 @@ static void adopt_parameters(struct map_change *map, struct bytes primary)
     copy_parameters(&list, primary, false);
     if (map_get_row(map->v, RING_ROW_PARAMETERS, 0, &row) == ROW_FOUND)
         copy_parameters(&list, row.parameters.list, true);
+    agreed_options_note_primary(primary, &list);
     row = (struct ring_row){RING_ROW_PARAMETERS, .parameters.list = buf_bytes(&list)};
     if (list.size > PARAMETERS_BYTES_MAX) row.parameters.list = primary;
     map_put_row(map, &row);

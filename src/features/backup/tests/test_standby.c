@@ -326,6 +326,42 @@ TEST(users_parameters_functions_and_tokens_are_copied_and_nothing_is_evicted)
     stop(&t);
 }
 
+static void restart_with_password(struct site *s, const char *password)
+{
+    cluster_kill(&s->c, 0);
+    s->c.member[0].config.password = password;
+    site_boot(s);
+    if (password) client_check(s->client, "AUTH p", "+OK\r\n");
+    cluster_run(&s->c, 5000);
+}
+
+TEST(a_standby_needs_a_password_if_its_primary_has_requirepass_or_gets_it, CI)
+{
+    for (int is_later = 0; is_later < 2; is_later++) {
+        struct pair t;
+        start_primary(&t, 1, 1);
+        site_command(&t.a, "SET k 1");
+        if (!is_later) restart_with_password(&t.a, "p"), (void)site_await_point(&t.a);
+        start_standby(&t, 1, 1, 0);
+        if (is_later) restart_with_password(&t.a, "p"), cluster_run(&t.b.c, 3000);
+        expect_error(t.b.client, "GET k", "-NOAUTH");
+        restart_with_password(&t.b, NULL);
+        expect_error(t.b.client, "GET k", "-NOAUTH");
+        expect_error(t.b.client, "AUTH p", "-WRONGPASS");
+        restart_with_password(&t.b, "p");
+        client_check(t.b.client, "GET k", "$1\r\n1\r\n");
+        request(&t.b, NULL, "END 0 0");
+        await_phase(&t.b, STANDBY_NONE);
+        restart_with_password(&t.b, NULL);
+        expect_error(t.b.client, "GET k", "-NOAUTH");
+        restart_with_password(&t.b, "p");
+        site_command(&t.b, "CONFIG SET agreed-change requirepass");
+        restart_with_password(&t.b, NULL);
+        client_check(t.b.client, "GET k", "$1\r\n1\r\n");
+        stop(&t);
+    }
+}
+
 /* Each list is checked, because the nodes would soon record their options again. */
 TEST(the_standby_keeps_its_own_nodes_records_of_the_retention)
 {
