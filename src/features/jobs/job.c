@@ -184,7 +184,7 @@ static void new_job(struct view *v, struct job_spec *spec, const struct cmd_args
 {
     struct job_listing l;
     uint64_t job = random_job_id(v), snapshot_ms = snapshot_created_ms(v, spec);
-    uint64_t user = number_at(a, 5);
+    uint32_t user = (uint32_t)number_at(a, 5);
     if (job_list(v, &l)) {
         uint32_t live = l.count - count_ended(&l), own = count_of_user(&l, user, false);
         if (live >= JOB_LIVE_MAX) {
@@ -204,7 +204,7 @@ static void new_job(struct view *v, struct job_spec *spec, const struct cmd_args
             put_new(v, job, a);
             put_spec(v, job, spec);
             if (spec->snapshot) put_number(v, 'a', job, snapshot_ms);
-            if (user) put_number(v, 'u', job, user);
+            if (number_at(a, 5)) job_put(v, 'u', job, a->v[5]);
             reply_job(out, job);
         }
     }
@@ -560,6 +560,7 @@ static void cmd_live(struct view *v, const struct cmd_args *a, struct reply *out
             buf_clear(&row);
             buf_u64(&row, l.entry[i].job);
             buf_u8(&row, l.entry[i].cancelled);
+            buf_u32(&row, l.entry[i].submitter);
             reply_bulk(out, buf_bytes(&row));
         }
     }

@@ -11,7 +11,8 @@
  *   'd' job:8    the spec, which defines the job
  *   'b' job:8    db:1, the spec's database, for listings; absent for database 0
  *   'a' job:8    created_ms:8 of the snapshot that the spec names; absent if it names none
- *   'u' job:8    user:8, the submitter's users_request_id; absent if that is 0
+ *   'u' job:8    user:4, the submitter's users_request_id, and from cluster version 28 id:4, its
+ *                id also if it is unrestricted; absent if both are 0
  *   'e' job:8    epoch:8, the last one given to an owner
  *   'r' job:8    the record
  *   'h' job:8    the head of the record (job_rows.h), written with it. Checks and listings read
@@ -64,7 +65,8 @@
  *       last. A text that does not suit its type is an error, and no key is written.
  *
  *   SYNOD JOB-READ LIVE
- *       Replies with job:8 cancelled:1 for each job that has not yet ended and been cleaned up.
+ *       Replies with job:8 cancelled:1 submitter:4 for each job that has not yet ended and been
+ *       cleaned up. `submitter` is a user's id, or 0 if it is unknown or the rescue user.
  *   SYNOD JOB-READ LIST
  *       Replies with a struct job_summary for each job, in order of submission.
  *   SYNOD JOB-READ GET name
@@ -80,6 +82,8 @@
 #include "features/jobs/job_record.h"
 #include "features/jobs/spec.h"
 #include "redis/command/command.h"
+
+#define JOB_SUBMITTER_CLUSTER_VERSION 28
 
 #define JOB_LIVE_MAX      16 /* limit on jobs that have not ended */
 #define JOB_HISTORY_MAX   64 /* ended jobs that are retained */

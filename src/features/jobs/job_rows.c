@@ -364,7 +364,10 @@ static bool each_database(void *ctx, struct bytes key, struct bytes value)
 static bool each_user(void *ctx, struct bytes key, struct bytes value)
 {
     struct reader r = reader_of(value);
-    entry_of(ctx, key)->user = reader_u64(&r);
+    struct job_entry *e = entry_of(ctx, key);
+    e->user = reader_u32(&r);
+    e->submitter = reader_u32(&r);
+    if (!e->submitter) e->submitter = e->user;
     return true;
 }
 

@@ -63,8 +63,9 @@ bool job_uses_snapshot(struct view *v, uint64_t job, uint64_t snapshot);
 /* One job in a listing of all jobs. A listing reads only each job's small summary, not its full
  * stored state. */
 struct job_entry {
-    uint64_t job, submitted_ms, user;
-    struct job_head head; /* head.error is empty; use error_at and error_size instead */
+    uint64_t job, submitted_ms;
+    uint32_t user, submitter; /* as in the row 'u' and in the reply to LIVE (job.h) */
+    struct job_head head;     /* head.error is empty; use error_at and error_size instead */
     bool cancelled;
     uint8_t db;
     size_t name_at, name_size, error_at, error_size; /* offsets and sizes in job_listing.text */

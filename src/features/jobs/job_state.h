@@ -236,7 +236,7 @@ enum job_event_type {
     JOB_EV_DROPPED,
     JOB_EV_DROP_FAILED,
     JOB_EV_CANCEL,
-    JOB_EV_REJECT, /* The job cannot run; `text` has the reason. Send it before JOB_EV_BEGIN. */
+    JOB_EV_REJECT, /* The job cannot run; `text` has the reason. A publication goes on. */
     JOB_EV_TICK    /* Drives timeouts. Send it a few times per second. */
 };
 

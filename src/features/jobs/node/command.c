@@ -199,6 +199,19 @@ static bool is_permitted(struct node *n, uint32_t user_id, struct client *reques
     return !wrong || deny(n, u, cmd, requester, op <= JOB_COMMAND_RUN ? *wrong : name, out);
 }
 
+bool job_user_may_run(const struct node *n, uint32_t user_id, const struct job_spec *spec)
+{
+    const struct user *u = users_by_request_id(n->access.users, user_id);
+    static const char *const ways[] = {"job|submit", "job|run"};
+    for (size_t i = 0; u->on && i < COUNT_OF(ways); i++) {
+        const struct command *cmd = command_named(ways[i]);
+        if (!user_check_command(u, cmd, &(struct cmd_args){0}, spec->db).kind &&
+            !forbidden_part(u, cmd, spec, true))
+            return true;
+    }
+    return false;
+}
+
 /* ---- results ---- */
 
 struct row {
@@ -726,7 +739,10 @@ static void submit(struct client *client, const struct command *cmd, const struc
         spec.name = bytes_str(random_name);
     }
     job_spec_encode(&spec, &encoded);
-    buf_u64(&user, client->user_id);
+    bool names_submitter = client->user->owner && /* the rescue user has none */
+                           client->node->ring.cluster_version >= JOB_SUBMITTER_CLUSTER_VERSION;
+    buf_u32(&user, client->user_id);
+    buf_u32(&user, names_submitter ? client->user->id : 0);
     struct job_request *c = job_request_new(client, cmd, a, op);
     buf_append_bytes(&c->name, spec.name);
     jobs_call(c->node, "synod|job",

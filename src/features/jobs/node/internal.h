@@ -78,6 +78,7 @@ struct owned_job {
     struct list link;
     struct node *node;
     uint64_t id;
+    uint32_t submitter; /* a user's id, or 0 if the job is not bound to a user's rights */
     bool begun, cancelled;
     bool finished; /* The state machine has finished, and the next tick frees this job. */
     /* Reentrancy guard: true while owned_step() executes the actions that the job's state machine
@@ -114,6 +115,8 @@ struct owned_job {
     uint64_t progress_at, tick_at, resend_at, ranges_at;
 };
 
+/* Returns true if the user with this id exists, is enabled, and has the rights for the job. */
+bool job_user_may_run(const struct node *n, uint32_t user_id, const struct job_spec *spec);
 /* Feeds one event to the job's state machine and executes the actions that it requests, such as
  * starting a task or saving the job's state. */
 void owned_step(struct owned_job *o, struct job_event ev);

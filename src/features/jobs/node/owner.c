@@ -207,9 +207,22 @@ static void collect(void *ctx, const struct job_effect *fx)
     o->fx[o->fx_count++] = *fx;
 }
 
+/* Group 0 changes the users too, so this node knows of a change before its client does. */
+static void fail_without_rights(struct owned_job *o, int64_t now_ms)
+{
+    if (!o->submitter || job_ended(&o->state) || job_user_may_run(o->node, o->submitter, &o->spec))
+        return;
+    struct job_event ev = {.type = JOB_EV_REJECT,
+                           .now_ms = now_ms,
+                           .text = BYTES("the job's user was deleted or disabled, or has lost a "
+                                         "permission that the job needs")};
+    job_step(&o->state, &ev, collect, o);
+}
+
 void owned_step(struct owned_job *o, struct job_event ev)
 {
     ev.now_ms = (int64_t)(o->node->now / MS);
+    fail_without_rights(o, ev.now_ms);
     job_step(&o->state, &ev, collect, o);
     log_phase(o);
     if (o->executing) return;
@@ -376,11 +389,12 @@ static void on_own_reply(void *ctx, struct parsed_reply got)
     }
 }
 
-static void take_ownership(struct node *n, uint64_t id)
+static void take_ownership(struct node *n, uint64_t id, uint32_t submitter)
 {
     struct owned_job *o = mem_zalloc(sizeof *o);
     o->node = n;
     o->id = id;
+    o->submitter = submitter;
     list_push(&jobs_of(n)->owned, &o->link);
     jobs_call_numbers(n, "synod|job", "OWN", &id, 1, (struct bytes){0}, on_own_reply, o);
 }
@@ -392,7 +406,7 @@ static void live_job(struct node *n, struct bytes row)
     bool cancelled = reader_u8(&r);
     struct owned_job *o = owned_find(n, id);
     if (r.bad) return;
-    if (!o) take_ownership(n, id);
+    if (!o) take_ownership(n, id, reader_u32(&r));
     if (!o || !cancelled || o->cancelled) return;
     if (!o->begun) {
         /* Poll again, to deliver the cancellation once the job has started. */

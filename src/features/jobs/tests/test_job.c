@@ -466,6 +466,28 @@ TEST(replace_needs_the_permission_to_delete_all_keys_under_the_prefix)
     cluster_deinit(&c);
 }
 
+TEST(a_job_fails_once_its_user_may_no_longer_submit_it, CI)
+{
+    static const char *const changes[] = {"SETUSER u off", "DELUSER u", "SETUSER u resetkeys ~j",
+                                          "SETUSER u -job", "SETUSER u -get >another"};
+    for (size_t i = 0; i < 5; i++) {
+        struct cluster c;
+        char line[64];
+        cluster_init(&c, 3, 1, 3);
+        struct client *admin = client_open(&c, 0), *k = client_open(&c, 1);
+        client_check(admin, "ACL SETUSER u on nopass ~* &* +@all", "+OK\r\n");
+        client_check(k, "AUTH u x", "+OK\r\n");
+        submit_tables(k, "j", "300", "out:", "JSON", NULL);
+        expect_reply(k, "$16");
+        snprintf(line, sizeof line, "ACL %s", changes[i]);
+        expect_text(admin, line, "");
+        expect_text(admin, "JOB WAIT j 60000", i < 4 ? "failed" : "done");
+        if (i < 4) expect_text(admin, "JOB RESULT j", "the job's user was deleted or disabled");
+        client_check(admin, "EXISTS out:1", i < 4 ? ":0\r\n" : ":1\r\n");
+        cluster_deinit(&c);
+    }
+}
+
 TEST(into_writes_no_key_to_a_full_database)
 {
     struct cluster c;

@@ -690,6 +690,7 @@ TEST(job_lists_report_the_progress_of_each_job)
         uint64_t id = reader_u64(&row);
         assert_true(id == job[0] || id == job[1]);
         assert_int_equal(reader_u8(&row), id == job[1]);
+        assert_int_equal(reader_u32(&row), 0);
         assert_int_equal(reader_remaining(&row), 0);
     }
     world_deinit(&w);
