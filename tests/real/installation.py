@@ -7,6 +7,7 @@ import json
 import os
 import pathlib
 import pwd
+import re
 import shutil
 import signal
 import ssl
@@ -335,6 +336,23 @@ def install_takes_over_a_new_volume_and_check_finds_the_files_of_root(env):
             refused(check + user, f"cannot use {path}", "chown -R")
         shutil.chown(path, "nobody")
     run(check + ["--user", "nobody"], check=True)
+
+
+@scenario(backends=("epoll",))
+def the_audit_log_is_synced_also_after_it_is_reopened(env):
+    if not shutil.which("strace") or run(["strace", "true"]).returncode:
+        raise Skip("strace does not work here")
+    n = env.cluster(nodes=1, groups=1).nodes[0]
+    audit, calls = pathlib.Path(env.dir, "audit"), pathlib.Path(env.dir, "calls")
+    n.extra += ("--audit-log", str(audit))
+    n.prefix = ["strace", "-D", "-f", "-y", "--seccomp-bpf", "-e", "trace=write,fdatasync", "-s", "999", "-o", str(calls)]
+    n.cluster.up()
+    for value in ("1001", "1002"):
+        n.do("CONFIG", "SET", "timeout", value)
+        until(30, "a sync follows the record", lambda: re.search(rf'timeout\\",\\"{value}.*fdatasync\(\d+<{audit}>', calls.read_text(), re.S))
+        audit.rename(f"{audit}.{value}")
+        n.signal(signal.SIGHUP)
+        until(30, "the log is reopened", audit.exists)
 
 
 @scenario(backends=("epoll",))

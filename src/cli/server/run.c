@@ -839,6 +839,7 @@ void server_run(struct server_options *options)
     log_line(NULL, LOG_LEVEL_INFO, line);
     is_lane ? supervisor_notify(LANE_LISTENS) : notify_systemd();
     host_run(s.host);
+    audit_file_sync(&s.security.audit);
     if (s.backup_store) object_store_cancel(s.backup_store);
     for (struct source_store *at = s.sources; at; at = at->next) object_store_cancel(at->store);
     if (!stop_requested && node_wants_restart(s.node)) {

@@ -1,6 +1,5 @@
 #include "cli/server/security.h"
 #include "base/hash.h"
-#include "cli/server/log_limit.h"
 #include "host/tls.h"
 #include "node/cluster/access_control.h"
 #include "ring/certificates.h"
@@ -69,49 +68,9 @@ static int users_file(void *ctx, bool writes, struct buf *text)
     return input_clean(text->data, &text->size);
 }
 
-/* ---- the audit log ---- */
-
-static bool audit_open(struct security *g)
-{
-    int file = open(g->options->audit_file, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0600);
-    if (file < 0) return false;
-    if (g->audit_file) close(g->audit_file);
-    g->audit_file = file;
-    return true;
-}
-
 static void audit_line(void *ctx, struct bytes line)
 {
-    buf_append_bytes(&((struct security *)ctx)->audit_lines, line);
-}
-
-/* Returns false if the file is full, and no other one can be started. */
-static bool audit_make_room(struct security *g)
-{
-    int result = log_limit_rotate(g->audit_file, g->options->audit_file, g->options->log_bytes_max);
-    if (result <= 0) return !result;
-    if (!audit_open(g)) return false;
-    g->log(NULL, LOG_LEVEL_WARN,
-           "the audit log has reached half of --log-size, so it has replaced the file with the "
-           "suffix " LOG_LIMIT_SUFFIX "; raise that option or rotate the log more often to keep "
-           "all records");
-    return true;
-}
-
-static void audit_write(struct security *g)
-{
-    bool has_room = audit_make_room(g);
-    /* End a partly written line. */
-    if (g->audit_fails && has_room) (void)write_all(g->audit_file, BYTES("\n"));
-    bool fails = !has_room || write_all(g->audit_file, buf_bytes(&g->audit_lines)) != 0;
-    if (fails) g->audit_lost_bytes += g->audit_lines.size;
-    if (fails != g->audit_fails)
-        g->log(NULL, fails ? LOG_LEVEL_ERROR : LOG_LEVEL_INFO,
-               fails ? "cannot write the audit log, so audit records are being lost; check the "
-                       "free space and the permissions of the directory of --audit-log"
-                     : "writing to the audit log has resumed");
-    g->audit_fails = fails;
-    buf_deinit(&g->audit_lines);
+    buf_append_bytes(&((struct security *)ctx)->audit.lines, line);
 }
 
 /* ---- TLS settings from the options and from CONFIG SET ---- */
@@ -309,7 +268,8 @@ int security_init(struct security *g)
         g->log(NULL, LOG_LEVEL_WARN,
                "the secret of --secret-file ends with a blank; if other nodes reject this one, "
                "remove that blank");
-    if (status == EXIT_DONE && o->audit_file && !audit_open(g))
+    g->audit.options = o, g->audit.log = g->log;
+    if (status == EXIT_DONE && o->audit_file && !audit_file_open(&g->audit))
         status = cli_fail("cannot write --audit-log %s: %s", o->audit_file, strerror(errno));
     return status == EXIT_DONE ? protect_peer_port(g, o) : status;
 }
@@ -535,10 +495,10 @@ static void apply_revocations(struct security *g, const struct node *n)
 
 void security_end_iteration(struct security *g, struct node *n)
 {
-    if (g->audit_lines.size) audit_write(g);
+    audit_file_write(&g->audit);
     struct node_host_info *info = node_host_info(n);
     info->certificate_expiry_s = g->expiry_s = host_tls_expiry_s(g->host);
-    info->audit_lost_bytes = g->audit_lost_bytes;
+    info->audit_lost_bytes = g->audit.lost_bytes;
     info->tls_loads = g->tls_loads;
     if (g->tls_reported != g->tls_loads + 1) {
         g->tls_reported = g->tls_loads + 1;
@@ -553,7 +513,7 @@ void security_reload(struct security *g)
 {
     const struct server_options *o = g->options;
     char error[512];
-    if (o->audit_file && !audit_open(g))
+    if (o->audit_file && !audit_file_open(&g->audit))
         g->log(NULL, LOG_LEVEL_ERROR,
                "SIGHUP: cannot reopen the audit log, so records still go to the old file; check "
                "the path and permissions of --audit-log");

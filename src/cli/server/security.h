@@ -4,6 +4,7 @@
 #ifndef SYNOD_CLI_SERVER_SECURITY_H
 #define SYNOD_CLI_SERVER_SECURITY_H
 
+#include "cli/server/audit_file.h"
 #include "cli/server/config.h"
 #include "cli/server/rescue_file.h"
 #include "node/node.h"
@@ -13,7 +14,7 @@
 struct security {
     const struct server_options *options;
     log_line_fn *log;
-    struct buf secret, other_secret, audit_lines;
+    struct buf secret, other_secret;
     char rescue[RESCUE_PASSWORD_CHARS + 1];
     struct master_keys *master_keys; /* NULL if the node does not encrypt */
     char bind_client[SECURITY_ADDRESS_MAX], bind_tls[SECURITY_ADDRESS_MAX],
@@ -24,14 +25,12 @@ struct security {
     /* The TLS settings that CONFIG SET has changed at run time, one string per setting in the order
      * of the table tls_settings; NULL for an unchanged setting. */
     char *tls[NODE_SETTINGS_MAX];
-    int audit_file;
-    bool audit_fails;
+    struct audit_file audit;
     /* The node's advertised host, if its certificate covered that at startup; otherwise empty. */
     char certified_name[OPTION_ADDRESS_MAX];
     char key_id[HOST_KEY_ID_CHARS + 1]; /* of the certificate in use */
     int64_t warned_s;
-    int64_t expiry_s; /* host_tls_expiry_s */
-    uint64_t audit_lost_bytes;
+    int64_t expiry_s;       /* host_tls_expiry_s */
     uint32_t tls_loads;     /* as in struct node_host_info */
     uint32_t tls_reported;  /* one more than tls_loads at the last update of that struct */
     uint64_t revoked_epoch; /* for access_list_revoked */
