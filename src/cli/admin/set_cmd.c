@@ -26,14 +26,19 @@ static const struct client_reply *config_get(struct client *c, const char *patte
     return NULL;
 }
 
-/* The node retries the change itself. Prints a refusal without the preamble that Redis's has. */
+/* The node retries the change itself. Prints a refusal without the preamble that Redis's has.
+ * Confirms only on request, because release 1.0.0-rc.1 needs no confirmation and rejects one. */
 static int config_set(struct client *c, const char *name, const char *value, bool force,
                       const char *operation)
 {
-    client_append(c, force ? 6 : 4,
-                  (struct bytes[]){BYTES("CONFIG"), BYTES("SET"), bytes_str(name), bytes_str(value),
-                                   BYTES("force"), BYTES("yes")});
+    struct bytes words[] = {BYTES("CONFIG"),  BYTES("SET"),   bytes_str(name),
+                            bytes_str(value), BYTES("force"), BYTES("yes")};
+    client_append(c, 4, words);
     const struct client_reply *r = client_wait(c);
+    if (force && r && r->type == CLIENT_ERROR && bytes_glob(BYTES("*--force*"), r->text, false)) {
+        client_append(c, 6, words);
+        r = client_wait(c);
+    }
     if (!r) return cli_fail("%s", client_error(c));
     if (r->type != CLIENT_ERROR) return EXIT_DONE;
     const uint8_t *mark = memmem(r->text.data, r->text.size, "') - ", 5);

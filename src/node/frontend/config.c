@@ -370,7 +370,8 @@ struct change {
     struct buf settings;           /* a list of the cluster-wide settings */
     struct buf origins;            /* a list of the entries to remove (file_edits_put_origin) */
     const struct bytes *shortened; /* the name of a retention that gets shorter, or NULL */
-    bool is_forced;
+    const struct bytes *forced;    /* the name in the pair `force yes`, or NULL */
+    bool has_retention;
     const struct bytes *password; /* the value of requirepass, or NULL */
     const struct bytes *of_node;  /* the name of a parameter of this node that changes, or NULL */
     const struct bytes *of_host[NODE_SETTINGS_MAX]; /* for node_settings.set */
@@ -497,6 +498,7 @@ static bool add_setting(struct node *n, struct change *c, const struct setting_k
                    (int)own->size, (const char *)own->data, key->name);
         return false;
     }
+    c->has_retention |= key->row->bound == SETTING_AT_LEAST_OWN_OR_ZERO;
     if (shortens_retention(n, key, value)) c->shortened = pair;
     if (key->row->cluster_only)
         file_edits_put_origin(&c->origins, (struct parameter){bytes_str(key->name), BYTES("")});
@@ -534,8 +536,10 @@ static bool add_argument(struct node *n, struct change *c, const struct bytes *p
     }
     if (p) return add_node_parameter(n, c, p, pair);
     if (setting_find(pair[0], &key)) return add_setting(n, c, &key, pair);
-    if (bytes_equal_nocase(pair[0], "force") && bytes_equal_nocase(pair[1], "yes"))
-        return c->is_forced = true;
+    if (bytes_equal_nocase(pair[0], "force") && bytes_equal_nocase(pair[1], "yes")) {
+        c->forced = pair;
+        return note_name(c, "force");
+    }
     if (bytes_equal_nocase(pair[0], "cluster-version")) return add_cluster_version(n, c, pair);
     const struct placement_setting *placement = placement_setting_find(pair[0]);
     if (placement) {
@@ -610,7 +614,9 @@ void local_config_set(struct local_context *l)
     while (i < a->count && add_argument(l->n, &c, &a->v[i])) i += 2;
     if (i < a->count)
         reply_refusal(l, a->v[i], buf_bytes(&c.why));
-    else if (c.shortened && !c.is_forced)
+    else if (c.forced && !c.has_retention)
+        reply_refusal(l, *c.forced, BYTES("it only confirms a change of backup-retention-seconds"));
+    else if (c.shortened && !c.forced)
         reply_refusal(l, *c.shortened, BYTES(SHORTER_RETENTION));
     else if (c.alone && a->count > 4)
         reply_refusal(l, *c.alone,

@@ -775,6 +775,12 @@ TEST(no_client_command_expires_a_restore_point_within_the_default_retention)
     expect_refusal(&t, "CONFIG SET backup-retention-seconds 604799 force yes");
     expect_unconfirmed(&t, "CONFIG SET backup-retention-seconds 365d");
     expect_unconfirmed(&t, "CONFIG RESET backup-retention-seconds");
+    for (int i = 0; i < 2; i++) {
+        client_sendf(t.client, "CONFIG SET force yes%s", i ? " timeout 5" : "");
+        client_expect(t.client,
+                      "-ERR CONFIG SET failed (possibly related to argument 'force') - it "
+                      "only confirms a change of backup-retention-seconds\r\n");
+    }
     command(&t, "CONFIG SET backup-retention-seconds 7d force yes");
     command(&t, "CONFIG RESET backup-retention-seconds");
     command(&t, "CONFIG SET backup-full-interval-seconds 0");
