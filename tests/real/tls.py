@@ -286,6 +286,20 @@ def client_and_http_traffic_cannot_be_read_or_modified(env):
     expect(k.do("KEYS", "*") == [b"planted"])
 
 
+@scenario(backends=("epoll",))
+def with_a_secret_a_server_certificate_of_the_ca_is_not_enough_to_join(env):
+    c, certificate = env.cluster(nodes=1, groups=1, spares=1), [*Authority(env).server_args(), "--tls-cluster", "yes"]
+    right = c.security_args = [*certificate, "--secret-file", c.secret_file()]
+    n = c.up().newcomer()
+    c.security_args = certificate
+    n.start()
+    until(20, "the log names the cause", lambda: "same --secret-file" in n.log_text())
+    n.kill()
+    expect(len(c.nodes[0].status()["nodes"]) == 1)
+    c.security_args = right
+    c.joined(n.start())
+
+
 @scenario(limit=120, backends=("epoll",), real_timers=True)
 def the_secret_is_rotated_node_by_node(env):
     c = env.cluster()
