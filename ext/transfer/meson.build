@@ -1,7 +1,7 @@
 transfer_dependencies = [cli_dep, node_dep, layers_dep, host_dep]
 transfer_lib = static_library('synod_transfer',
   'import/aof.c', 'import/aof_replay.c', 'import/dump_reader.c', 'import/import_cmd.c',
-  'import/scratch_node.c', 'link/batch.c', 'link/feed_link.c', 'link/feed_verify.c', 'link/link_cmd.c',
+  'import/plaintext.c', 'import/scratch_node.c', 'link/batch.c', 'link/feed_link.c', 'link/feed_verify.c', 'link/link_cmd.c',
   'link/loops.c', 'link/plan.c', 'link/registration.c', 'link/session.c', 'link/stream_ends.c', 'link/stream_link.c',
   'migrate/applier.c', 'migrate/apply_queue.c', 'migrate/batch_sender.c', 'migrate/checkpoint.c',
   'migrate/control.c', 'migrate/copy.c', 'migrate/copy_backoff.c', 'migrate/fence.c', 'migrate/follow_mode.c',

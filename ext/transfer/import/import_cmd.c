@@ -7,9 +7,12 @@
 #include "cli/scratch_dir.h"
 #include "ext/transfer/import/aof_replay.h"
 #include "ext/transfer/import/dump_reader.h"
+#include "ext/transfer/import/plaintext.h"
 #include "cli/importer.h"
 
 #include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #define REJECTED_MAX 100
@@ -168,8 +171,27 @@ static int run(struct import *m)
     return EXIT_DONE;
 }
 
+static bool may_copy(const char *address)
+{
+    const char *chosen = getenv("TMPDIR");
+    struct retry_client client;
+    if (chosen && *chosen) return true;
+    if (!retry_client_open(&client, address)) return false;
+    bool is_allowed = plaintext_is_allowed(&client, "TMPDIR");
+    retry_client_close(&client);
+    return is_allowed;
+}
+
+static bool is_stream(const char *path)
+{
+    struct stat s;
+    return (strcmp(path, "-") ? stat(path, &s) : fstat(STDIN_FILENO, &s)) == 0 &&
+           !S_ISREG(s.st_mode);
+}
+
 static int import_dump(struct import *m, const char *address, bool replace)
 {
+    if (is_stream(m->path) && !may_copy(address)) return EXIT_FAILED;
     m->importer = importer_open(address, replace, &m->databases);
     if (!m->importer) return EXIT_FAILED;
     struct rdb_options options = {clock_wall_ms(), .exact_streams = true};
@@ -193,7 +215,7 @@ static int import_replayed(struct import *m, const struct aof *aof, const char *
     struct importer *probe = importer_open(address, replace, &m->databases);
     if (!probe) return EXIT_FAILED; /* Report a wrong address before the long replay. */
     importer_free(probe);
-    if (!scratch_dir_create(&dir)) return EXIT_FAILED;
+    if (!may_copy(address) || !scratch_dir_create(&dir)) return EXIT_FAILED;
     (void)snprintf(dump, sizeof dump, "%s/dump.rdb", dir.path);
     enum aof_replay_result result = aof_replay(aof, dir.path, dump);
     m->path = dump;

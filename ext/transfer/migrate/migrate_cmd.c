@@ -64,7 +64,7 @@ static int parse(struct migrate_args *a, int argc, char **argv, int *urls)
          .help = "Discard the progress of the migration and delete synod's keys, and copy all data "
                  "again, even from another source or one that has lost its keys. With --mirror, "
                  "delete the server's keys instead."},
-        {"spool-dir", OPTION_TEXT, &o->spool_dir, .value = "DIR",
+        {"spool-dir", OPTION_TEXT, &o->spool_dir, .value = "DIR", .given = &o->has_chosen_spool_dir,
          .help = "The directory that buffers the source's dump and writes, without encryption. "
                  "Default: ./synod-migrate."},
         {"spool-max", OPTION_NUMBER, &o->spool_bytes_max, 1 << 20, 1ull << 50, .value = "SIZE",

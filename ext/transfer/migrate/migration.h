@@ -20,6 +20,7 @@ struct migrate_options {
     const char *psync_command;
     const char *spool_dir;
     uint64_t spool_bytes_max; /* For each shard's stream. */
+    bool has_chosen_spool_dir;
     bool replace, recopy, scan, once;
 };
 

@@ -6,6 +6,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "cli/clock.h"
+#include "ext/transfer/import/plaintext.h"
 #include "ext/transfer/migrate/scan_follow.h"
 
 #include <errno.h>
@@ -378,6 +379,9 @@ static int supervise(struct supervisor *v)
     sigset_t signals;
     if (!source_discover(v->source, &v->layout, error)) return cli_fail("%s", error);
     if (!retry_client_open(&v->control.client, v->options->at)) return EXIT_FAILED;
+    bool needs_no_choice = v->options->has_chosen_spool_dir || v->options->scan || v->options->once;
+    if (!needs_no_choice && !plaintext_is_allowed(&v->control.client, "--spool-dir"))
+        return EXIT_FAILED;
     sigemptyset(&signals), sigaddset(&signals, SIGINT), sigaddset(&signals, SIGTERM);
     (void)pthread_sigmask(SIG_BLOCK, &signals, NULL);
     (void)signal(SIGXFSZ, SIG_IGN); /* A limit on the file size then looks like a full disk. */

@@ -36,6 +36,27 @@ def run_number(cluster):
     return cluster.any().do("SYNOD", "FOLLOW", "STATUS")[3]
 
 
+@scenario(120, backends=("epoll",))
+def data_for_an_encrypted_cluster_is_buffered_only_where_the_operator_chooses(env):
+    source, cluster = filled(env), env.cluster(nodes=1, groups=2)
+    run([env.synod, "key", "generate", f"{env.dir}/key"], check=True)
+    cluster.nodes[0].extra += ("--encryption-key-file", f"{env.dir}/key")
+    node = cluster.up().any()
+    aof, unset = pathlib.Path(env.dir, "aof"), {k: v for k, v in os.environ.items() if k != "TMPDIR"}
+    aof.mkdir()
+    (aof / "a.aof").write_bytes(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n")
+    (aof / "a.manifest").write_text("file a.aof seq 1 type i\n")
+    load = [env.synod, "import", "--at", f"{node.host}:{node.port}"]
+    for path in ("-", aof):
+        done = run([*load, path], env=unset, input="REDIS")
+        expect(done.returncode == 1 and "set TMPDIR to a directory on an encrypted" in done.stderr, done)
+    run([*load, aof], env={**unset, "TMPDIR": env.dir}, check=True)
+    expect(node.do("GETDEL", "k") == b"v")
+    done = run(Migration(env, cluster, source.url).command(), cwd=env.dir, timeout=20)
+    expect(done.returncode == 1 and "set --spool-dir" in done.stderr, done)
+    expect_same(follow(env, source, cluster, "--spool-dir", "chosen"), source)
+
+
 # ---- a source that loses its data ----
 
 @scenario(120)
