@@ -92,3 +92,29 @@ TEST(a_count_that_has_waited_a_second_ends_with_its_connection)
     assert_true(bytes_starts_with(buf_bytes(&k->got), "-TRYAGAIN the client has disconnected"));
     cluster_deinit(&c);
 }
+
+/* The disk of a's group stalls during a commit. The scans wait there, and have locked b's group. */
+TEST(scans_of_clients_that_have_left_do_not_keep_a_write_waiting)
+{
+    struct cluster c;
+    cluster_init(&c, 4, 4, 1);
+    cluster_run(&c, 4000);
+    uint32_t node = cluster_leader(&c, 0), stalled = cluster_leader(&c, 3);
+    world_disk(c.w, stalled)->stalled = true;
+    client_sendf(client_open(&c, node), "MSET a 1 c 1");
+    cluster_run(&c, 50);
+    struct client *scans[] = {client_open(&c, node), client_open(&c, node)};
+    client_sendf(scans[0], "DBSIZE");
+    client_sendf(scans[1], "KEYS *");
+    cluster_run(&c, 100);
+    for (int i = 0; i < 2; i++) client_half_close(scans[i]);
+    struct client *writer = client_open(&c, node);
+    client_sendf(writer, "SET b 1");
+    cluster_run(&c, 100);
+    assert_int_equal(writer->got.size, 0);
+    cluster_run(&c, 1200);
+    assert_true(bytes_equal(buf_bytes(&writer->got), BYTES(OK)));
+    for (int i = 0; i < 2; i++)
+        assert_true(bytes_starts_with(buf_bytes(&scans[i]->got), "-TRYAGAIN the client has disc"));
+    cluster_deinit(&c);
+}

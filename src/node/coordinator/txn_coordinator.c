@@ -540,6 +540,9 @@ static void transaction_tick(struct timer *a)
     struct node *n = t->node;
     if (t->trace) txn_trace_tick(t);
     txn_batch_tick(t);
+    uint64_t abandon_at = t->r ? abandon_scan_at(t->r) : UINT64_MAX;
+    if (n->now >= abandon_at && t->machine.phase <= TXN_LOCKING && !transaction_is_searching(t))
+        t->r->abandoned = true;
     /* A client that disconnects before PREPARE cannot receive the result, so its locks are
      * released. */
     bool early = t->machine.phase <= TXN_VALIDATING_READERS;
@@ -565,7 +568,8 @@ static void transaction_tick(struct timer *a)
      * the forwarding node waits for less than a second. */
     uint64_t interval = t->kind == TXN_KIND_LEADER_SCRIPT ? TICK : TURN_CHECK_INTERVAL;
     if (was_waiting && n->now > deadline) transaction_tick_at(t, n->now + interval);
-    const uint64_t times[] = {t->begin_at, t->resend_at, deadline + 1, t->interactive.keepalive_at};
+    const uint64_t times[] = {t->begin_at, t->resend_at, deadline + 1, t->interactive.keepalive_at,
+                              abandon_at};
     for (size_t i = 0; i < COUNT_OF(times); i++)
         if (times[i] > n->now) transaction_tick_at(t, times[i]);
     transaction_free_if_over(t);

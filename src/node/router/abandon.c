@@ -9,6 +9,7 @@
  * has evaluated, or that has started to commit, goes on and gets its true reply. */
 #include "node/router/request.h"
 #include "node/core/rtt.h"
+#include "redis/command/scan_moment.h"
 
 #define TIMED_OUT_AFTER (1000 * MS) /* go-redis and Jedis time out after 2 to 5 s */
 
@@ -59,6 +60,10 @@ static bool may_compute_long(const struct request *r)
 
 void abandon_if_timed_out(struct client *c)
 {
+    for (uint32_t i = 0; i < c->replies.count; i++) {
+        struct request *r = client_reply_at(c, i)->request;
+        if (r && r->owner.transaction && abandon_scan_at(r) != UINT64_MAX) request_wake(r);
+    }
     if (c->requests.abandoned || !has_timed_out(c)) return;
     c->requests.abandoned = true;
     for (uint32_t i = 0; i < c->replies.count; i++) {
@@ -67,4 +72,14 @@ void abandon_if_timed_out(struct client *c)
         r->abandoned = true;
         r->state == REQUEST_FORWARDED ? credit_abandon(r) : request_wake(r);
     }
+}
+
+/* Such a scan holds up the writers of every group that it has locked. Clients with short timeouts
+ * would otherwise leave many of them in the lock queues, each until its deadline. */
+uint64_t abandon_scan_at(const struct request *r)
+{
+    if (!scan_moment_accepts(r->command) || !r->client || r->client->session ||
+        !r->client->conn->ended)
+        return UINT64_MAX;
+    return r->arrived_at + TIMED_OUT_AFTER + node_txn_allowance(r->node);
 }

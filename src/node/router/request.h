@@ -276,6 +276,9 @@ void request_fail(struct request *r, enum wire_status status);
 /* Call when the client's connection ends. If one of its commands has been waiting for a second,
  * rejects all its writes that have not run yet, also at other nodes. */
 void abandon_if_timed_out(struct client *c);
+/* Returns the time from which a KEYS or DBSIZE that still waits for locks is abandoned, because its
+ * connection has ended. Returns UINT64_MAX for other commands and for an open connection. */
+uint64_t abandon_scan_at(const struct request *r);
 
 /* ---- staged_write.c ---- */
 /* Returns the command's string argument that is too large for one log entry, or empty bytes if

@@ -74,6 +74,8 @@ void transaction_stall_on_grant(struct transaction *t);
  * holds locks. If so, aborts the attempt, or probes the group if the transaction is interactive.
  * Sets the transaction's timer for the next check. */
 void transaction_stall_tick(struct transaction *t);
+/* Returns true if the transaction has all locks of a search, and a group is computing its part. */
+[[nodiscard]] bool transaction_is_searching(const struct transaction *t);
 /* When transaction attempt `t` is retried as `next`, passes on how many attempts timed out waiting
  * for a group, and which group that was. */
 void transaction_stall_carry_over(struct transaction *t, struct transaction *next);

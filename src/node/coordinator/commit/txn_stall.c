@@ -47,6 +47,13 @@ static bool is_searching(const struct transaction *t, const struct txn_participa
     return g && group_leader_is_reachable(g);
 }
 
+bool transaction_is_searching(const struct transaction *t)
+{
+    for (uint32_t i = 0; i < t->parts; i++)
+        if (is_searching(t, &t->part[i])) return true;
+    return false;
+}
+
 /* A large transaction also waits for as long as it has worked, because an abort loses that work. */
 static uint64_t part_due(const struct transaction *t, const struct txn_participant *p)
 {
