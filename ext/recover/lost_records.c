@@ -159,13 +159,21 @@ static bool is_flushed_split(const struct survivor_replica *r, size_t index)
            (child->has_existed || child->origin == RECORD_READ || child->origin == RECORD_OBSOLETE);
 }
 
+/* An entry of an earlier leader may have a later position than the snapshot, but is then invalid.
+ */
+static bool follows_snapshot(const struct survivor_replica *r, size_t last)
+{
+    struct paxos_id end = r->count ? r->log[last].id : (struct paxos_id){};
+    return end.position >= r->snapshot.position && end.origin >= r->snapshot.origin;
+}
+
 /* The file wal-end follows each flush, so a WAL that reaches it has all flushed entries, except in
  * its damaged parts. The WAL announces each snapshot, and later records it as chosen. */
 static bool reaches_rows(const struct survivor_replica *r, size_t last)
 {
     const struct survivor *s = r->survivor;
     if (!s->scan.wal_id || s->scan.remembered.wal_id != s->scan.wal_id) return false;
-    if (r->snapshot_position || r->chosen > r->last_position) return false;
+    if (r->chosen > r->last_position || !follows_snapshot(r, last)) return false;
     if (!s->log_is_damaged) return true;
     return s->scan.has_end && ((r->count && r->log[last].lsn >= s->after_damage_lsn) ||
                                (s->is_alone && !s->unknown_records));

@@ -111,10 +111,9 @@ static void add_entry(void *ctx, const struct wal_location *location, uint64_t l
     s->next_lsn = lsn + 1;
     if (!r || r->record.replica != w->replica) return;
     r->chosen = u64_max(r->chosen, w->chosen);
-    if (w->type == WAL_SNAPSHOT)
-        r->snapshot_position = u64_max(r->snapshot_position, w->entry.position);
+    if (w->type == WAL_SNAPSHOT && w->entry.position > r->snapshot.position)
+        r->snapshot = (struct paxos_id){w->entry.position, w->entry.origin};
     if (w->type != WAL_ENTRY) return;
-    if (w->entry.position >= r->snapshot_position) r->snapshot_position = 0;
     if (w->entry.kind == PAXOS_CONFIG && w->entry.position > r->record.applied)
         note_config(r, w->value);
     bool is_data = w->entry.kind == PAXOS_DATA && entry_value_decode(w->value, &value);

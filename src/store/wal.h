@@ -36,8 +36,9 @@ enum wal_record_type {
      * that the earlier writes have completed. */
     WAL_MARKER,
     WAL_DROP, /* The group's replica was removed. Earlier records of the group are obsolete. */
-    /* The replica is about to replace its rows by a snapshot of `entry.position`. Only a salvage
-     * reads it. It needs CLUSTER_VERSION_SNAPSHOT. */
+    /* The replica is about to replace its rows by a snapshot, whose last valid entry has
+     * `entry.position` and `entry.origin`. Only a salvage reads it. It needs
+     * CLUSTER_VERSION_SNAPSHOT. */
     WAL_SNAPSHOT,
 };
 

@@ -122,7 +122,7 @@ uint32_t wal_body_encode(const struct wal_record *r, uint8_t *body)
         break;
     case WAL_ENTRY: p = put_entry(r, p); break;
     case WAL_CHOSEN: p = put_varint(p, r->chosen); break;
-    case WAL_SNAPSHOT: p = put_varint(p, r->entry.position); break;
+    case WAL_SNAPSHOT: p = put_varint(put_varint(p, r->entry.position), r->entry.origin); break;
     default: break;
     }
     ASSERT((size_t)(p - body) <= WAL_RECORD_BODY_MAX + r->value.size);
@@ -173,7 +173,10 @@ bool wal_body_decode(struct bytes body, struct wal_record *r)
         break;
     case WAL_ENTRY: get_entry(&in, r); break;
     case WAL_CHOSEN: r->chosen = reader_varint(&in); break;
-    case WAL_SNAPSHOT: r->entry.position = reader_varint(&in); break;
+    case WAL_SNAPSHOT:
+        r->entry.position = reader_varint(&in);
+        r->entry.origin = reader_varint(&in);
+        break;
     case WAL_MARKER:
     case WAL_DROP: break;
     default: return false;

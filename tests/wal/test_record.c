@@ -17,7 +17,9 @@ static struct wal_record random_record(struct prng *p, const uint8_t *value)
                            .replica = (uint16_t)prng_u64(p)};
     if (r.type == WAL_PROMISE) r.promised = prng_u64(p) >> shift;
     if (r.type <= WAL_CHOSEN) r.chosen = prng_u64(p) >> shift;
-    if (r.type == WAL_SNAPSHOT) r.entry.position = prng_u64(p) >> shift;
+    if (r.type == WAL_SNAPSHOT)
+        r.entry =
+            (struct paxos_entry){.position = prng_u64(p) >> shift, .origin = prng_u64(p) >> shift};
     if (r.type != WAL_ENTRY) return r;
     r.value = bytes_of(value, prng_below(p, 300));
     r.entry = (struct paxos_entry){.position = (prng_u64(p) >> shift) | 1,

@@ -503,7 +503,7 @@ TEST(the_backup_supplies_only_the_slots_that_a_survivor_cannot_read)
 }
 
 /* Node 0 misses more than the log keeps, and dies `ms` after it has installed a snapshot. */
-static void lose_record_after_snapshot(uint32_t ms)
+static void lose_record_after_snapshot(uint32_t ms, bool elects)
 {
     struct bank *b = bank_open(1, 3, 1, false, 128u << 10);
     struct shard_record stored;
@@ -521,6 +521,9 @@ static void lose_record_after_snapshot(uint32_t ms)
     uint64_t before = paxos_chosen(g->px);
     cluster_isolate(&b->c, 0, false);
     for (int i = 0; g->installed <= before; i++, cluster_run(&b->c, 1)) assert_true(i < 10'000);
+    if (elects)
+        client_sendf(client_open(&b->c, 1), "SYNOD GROUP TRANSFER 0 %u",
+                     4 - cluster_leader(&b->c, 0));
     cluster_run(&b->c, ms);
     cluster_kill(&b->c, 0);
 
@@ -541,7 +544,8 @@ static void lose_record_after_snapshot(uint32_t ms)
 
 TEST(the_log_from_before_a_snapshot_is_not_applied_over_its_rows, CI)
 {
-    for (uint32_t ms = 0; ms < 8; ms += 2) lose_record_after_snapshot(ms);
+    for (uint32_t ms = 0; ms < 8; ms += 2) lose_record_after_snapshot(ms, false);
+    lose_record_after_snapshot(1000, true);
 }
 
 /* Merges group 2 into group 1 and runs `command`. The store then lacks the flush of that merge. */

@@ -243,6 +243,21 @@ TEST(a_log_that_may_end_before_the_rows_has_a_gap_however_short_it_is)
     mem_free(s);
 }
 
+TEST(a_log_is_placed_only_if_it_ends_at_a_later_position_and_ballot_than_a_snapshot)
+{
+    struct source *s = mem_zalloc(sizeof *s);
+    for (uint32_t position = 7; position <= 9; position++)
+        for (paxos_ballot origin = 1; origin <= 2; origin++) {
+            describe(s, PLACED, 0, 0, 0, 8);
+            s->survivor.scan.wal_id = s->survivor.scan.remembered.wal_id = 1;
+            s->replica.last_position = ENTRIES; /* Later entries have no data. */
+            s->replica.snapshot = (struct paxos_id){position, origin};
+            lost_records_place_base(&s->replica);
+            assert_int_equal(s->replica.is_unplaced, position == 9 || origin == 2);
+        }
+    mem_free(s);
+}
+
 TEST(a_voter_without_a_record_has_a_gap_unless_it_knew_all_entries_before_its_log)
 {
     struct source *s = mem_zalloc(sizeof *s);

@@ -768,14 +768,15 @@ static bool handle_old_snapshot(struct group *g, uint16_t from, const struct wir
 
 /* Records in the WAL that the rows may overtake the log, because a salvage that has lost the
  * replica's record would otherwise apply the old log over them. Returns the LSN, or 0. */
-static uint64_t log_notice(struct group *g, uint64_t position)
+static uint64_t log_notice(struct group *g, struct paxos_id last_valid)
 {
     struct node *n = g->node;
     if (n->identity.witness || node_cluster_version(n) < CLUSTER_VERSION_SNAPSHOT) return 0;
     return wal_append(n->wal, &(struct wal_record){.type = WAL_SNAPSHOT,
                                                    .group = g->id,
                                                    .replica = g->replica,
-                                                   .entry.position = position});
+                                                   .entry.position = last_valid.position,
+                                                   .entry.origin = last_valid.origin});
 }
 
 void transfer_on_begin(struct peer *p, struct bytes payload)
@@ -811,7 +812,7 @@ void transfer_on_begin(struct peer *p, struct bytes payload)
     i->id = w.id;
     i->position = r.applied;
     i->overlap = w.sequence;
-    i->notice_lsn = log_notice(g, r.applied);
+    i->notice_lsn = log_notice(g, r.last_valid);
     i->received_at = i->began_at = n->now;
     buf_append_bytes(&i->header, w.bytes);
     list_init(&i->queue);
