@@ -165,6 +165,31 @@ TEST(a_full_follower_that_is_far_behind_stops_no_deletes, CI)
     cluster_deinit(&c);
 }
 
+TEST(a_move_of_the_leader_ends_beside_a_full_follower_that_is_far_behind, CI)
+{
+    struct cluster c;
+    struct ring_row row;
+    cluster_init(&c, 3, 1, 3);
+    uint32_t leader = cluster_leader(&c, 0), full = cluster_other(&c, 0);
+    struct client *k = client_open(&c, 3 - leader - full);
+    client_check(k, "SYNOD SET moves-max 0", OK);
+    set_full(&c, 1u << full);
+    for (int i = 0; i < 40; i++) {
+        client_sendf(k, FILL_STRING "large%d 100000", i);
+        cluster_run(&c, 200);
+    }
+    cluster_join(&c, 3, leader);
+    cluster_run(&c, 3000);
+    k = client_open(&c, 3 - leader - full);
+    client_sendf(k, "SYNOD GROUP MOVE 0 %u 4", leader + 1);
+    client_expect(k, OK);
+    cluster_run(&c, 20'000);
+    assert_true(node_ring_row(c.member[3].node, RING_ROW_GROUP, 0, &row));
+    assert_false(ring_group_is_changing(&row.group));
+    assert_true(paxos_config_member(&row.group.config, (uint16_t)(leader + 1)) < 0);
+    cluster_deinit(&c);
+}
+
 TEST(a_full_follower_takes_a_snapshot_once_most_of_its_data_has_been_deleted)
 {
     struct cluster c;

@@ -125,16 +125,20 @@ static bool removes_last_copy(const struct group *g, const struct paxos_config *
     return removes;
 }
 
-static int live_voters(const struct group *g, const struct paxos_config *c, int *voters)
+struct voter_counts {
+    int all, reachable, taking_part;
+};
+
+static struct voter_counts count_voters(const struct group *g, const struct paxos_config *c)
 {
-    int live = 0;
-    *voters = 0;
-    for (int i = 0; i < c->count; i++) {
-        if (c->member[i].role == PAXOS_LEARNER) continue;
-        ++*voters;
-        live += takes_part(g, &c->member[i]);
+    struct voter_counts counts = {};
+    for (const struct paxos_member *m = c->member; m < c->member + c->count; m++) {
+        if (m->role == PAXOS_LEARNER) continue;
+        counts.all++;
+        counts.reachable += group_member_is_reachable(g, m->node);
+        counts.taking_part += takes_part(g, m);
     }
-    return live;
+    return counts;
 }
 
 static void request_config(struct group *g, const struct paxos_config *c)
@@ -228,20 +232,14 @@ static bool same_members(const struct paxos_config *a, const struct paxos_config
     return true;
 }
 
-/* A new configuration must have a live majority. It must not have fewer live voters than the old
- * one either, unless the group is shrinking on purpose. A voter that stays is live only if that is
- * proved, and one that leaves is live unless the opposite is known. */
+/* A majority of a new configuration must take part. It must not have fewer reachable voters than
+ * the old one either, unless the group is shrinking on purpose. A reachable voter that lags does
+ * not delay the end of a move, because its own replacement waits for that end. */
 static bool is_safe(const struct group *g, const struct paxos_config *c)
 {
-    int before, after, live_before = live_voters(g, &g->config, &before),
-                       live_after = live_voters(g, c, &after);
-    struct node_set empty = availability_empty_voters(g);
-    for (const struct paxos_member *m = g->config.member; m < g->config.member + g->config.count;
-         m++)
-        live_before += m->role != PAXOS_LEARNER && paxos_config_member(c, m->node) < 0 &&
-                       !takes_part(g, m) && group_member_is_reachable(g, m->node) &&
-                       !node_set_has(empty, m->node);
-    return live_after > after / 2 && live_after >= (live_before < after ? live_before : after);
+    struct voter_counts before = count_voters(g, &g->config), after = count_voters(g, c);
+    return after.taking_part > after.all / 2 &&
+           (after.reachable >= before.reachable || after.reachable == after.all);
 }
 
 /* A leader that is to be removed is an extra voter in `next`. A learner on the same host then waits
