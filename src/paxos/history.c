@@ -86,10 +86,13 @@ bool paxos_shuns(const struct paxos *px, uint16_t replica)
     return replica && foreign_index(px, replica) >= 0;
 }
 
-/* A later turn hides a difference until the leader has raised its ballot above that turn's. */
+/* A later turn hides a difference until the leader has raised its ballot above that turn's. A
+ * leader of cluster version 27 sends no turn, so only a chosen entry of its ballot is a proof. */
 bool paxos_shares_history(const struct paxos *px, paxos_ballot ballot)
 {
-    return !px->forked && px->backed_ballot == ballot && px->turn.origin <= ballot;
+    return !px->forked && px->backed_ballot == ballot &&
+           (px->turn.origin == ballot ||
+            (px->turn.origin < ballot && px->compared_ballot == ballot));
 }
 
 /* Stops following and waiting for a replica that has another history. */
@@ -176,6 +179,7 @@ bool history_admits(struct step_ctx *t, const struct paxos_message *m)
     paxos_ballot backed = yields ? backed_ballot_of(px, m) : 0;
     if ((backed && is_other) || (yields && is_notified)) return history_halt(t), false;
     px->backed_ballot = u64_max(px->backed_ballot, backed);
+    if (m->turn.origin) px->compared_ballot = u64_max(px->compared_ballot, backed);
     int i = foreign_index(px, m->from);
     if (i < 0 && (is_other || is_notified))
         shun(t, m->from, false);

@@ -110,8 +110,9 @@ struct paxos {
     uint64_t floor, chosen, streamed, last;
     paxos_ballot followed_ballot;
     struct paxos_id last_valid;
-    struct paxos_id turn;       /* as in struct paxos_message */
-    paxos_ballot backed_ballot; /* the highest that is known to have chosen an entry of its own */
+    struct paxos_id turn;         /* as in struct paxos_message */
+    paxos_ballot backed_ballot;   /* the highest that is known to have chosen an entry of its own */
+    paxos_ballot compared_ballot; /* the highest of those whose leader has also sent its turn */
     struct paxos_foreign foreign[PAXOS_MEMBERS_MAX];
     /* UINT64_MAX while this replica has a leader whose turn it shares. Otherwise the time at which
      * that ended, or 0. */

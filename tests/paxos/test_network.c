@@ -39,6 +39,29 @@ TEST(three_and_five_replicas_elect_the_preferred_one_and_agree)
     }
 }
 
+static void ignore_effect(void *, const struct paxos_effect *)
+{
+}
+
+/* A leader of cluster version 27 sends no turn, so its history may be another one. */
+TEST(a_follower_shares_a_new_leaders_history_only_once_it_has_compared_their_turns)
+{
+    for (int has_turn = 0; has_turn < 2; has_turn++) {
+        struct cluster_options o = fault_free_options(1, 3);
+        struct cluster *c = cluster_new(&o);
+        cluster_run(c, 200 * MS, MS);
+        assert_true(storm_settles(c, 1000 * MS));
+        struct paxos *px = c->r[2].px;
+        assert_true(paxos_shares_history(px, paxos_promised(px)));
+        paxos_ballot ballot = paxos_ballot_make(paxos_ballot_round(paxos_promised(px)) + 1, 3);
+        struct paxos_message m = {.type = PAXOS_COMMIT, .from = 3, .to = 2, .ballot = ballot};
+        if (has_turn) m.turn = (struct paxos_id){paxos_chosen(px) + 1, ballot};
+        (void)history_admits(&(struct step_ctx){px, &(struct paxos_sink){ignore_effect}}, &m);
+        assert_int_equal(paxos_shares_history(px, ballot), has_turn);
+        cluster_free(c);
+    }
+}
+
 TEST(a_single_replica_elects_itself_at_once)
 {
     struct cluster_options o = fault_free_options(1, 1);
