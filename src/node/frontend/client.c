@@ -459,7 +459,10 @@ static size_t dispatch_input(struct client *c, struct bytes in)
             window_finish(c, false);
             break;
         }
+        /* A command or transaction that arrives alone is not part of an earlier pipeline. */
+        if (c->input.is_first && !window_has_more(c)) c->input.first_write_end = 0;
         bool taken = !c->args.count || dispatch_command(c, w.command);
+        if (taken && (!c->multi || multi_count(c) < 0)) c->input.is_first = false;
         c->closing |= taken && is_last;
         if (w.command &&
             (w.command->flags & (CMD_WRITE | CMD_SCRIPT) || w.command->kind == CMD_IS_EXEC))

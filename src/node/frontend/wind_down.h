@@ -23,6 +23,7 @@ static inline bool wind_down_input_has_paused(const struct client *c)
 static inline void wind_down_on_input(struct client *c, size_t size)
 {
     bool is_idle = !c->replies.count && c->in_bytes == c->input.seen_end;
+    c->input.is_first |= is_idle;
     if (is_idle && (!c->input.pipelines || wind_down_input_has_paused(c)))
         c->input.first_write_end = 0;
     if (c->in_bytes + size > c->input.seen_end) c->input.arrived_at = c->node->now;

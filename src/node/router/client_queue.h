@@ -239,6 +239,7 @@ struct client {
         uint64_t first_write_end;
         bool pipelines;  /* more input has once followed a command that may write */
         bool winds_down; /* because the node stops */
+        bool is_first;   /* the next command or transaction has found the connection idle */
     } input;
 };
 
