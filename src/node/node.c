@@ -385,8 +385,8 @@ static struct node *node_alloc(struct io *io, const struct node_config *config)
     prng_init(&n->random, io_random(io));
     clock_init(&n->clock, (int64_t)(io_now(io) / MS), io_wall_ms(io), n->config.timing.drift_ppm);
     node_begin_event(n);
-    clock_step_init(n);
     n->lifecycle.started_at = n->now;
+    clock_step_init(n);
     n->replicas.key_uses = mem_alloc(sizeof *n->replicas.key_uses);
     access_table_init(n->replicas.key_uses, n->wall_ms, prng_u64(&n->random));
     FEATURE_FOR_EACH (n, f)

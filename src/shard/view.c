@@ -65,9 +65,16 @@ int64_t view_unix_ms_at(int64_t now_ms, int64_t wall_ms)
     return is_ahead ? wall_ms : now_ms;
 }
 
-void view_note_relative_end(const struct view *v, int64_t ms)
+void view_note_end(const struct view *v, struct bytes key, const struct bytes *field, int64_t ms,
+                   bool is_relative)
 {
-    relative_ends_note(v->relative_ends, view_ttl_base_ms(v), ms);
+    if (!v->relative_ends || ms < 0) return;
+    uint64_t name =
+        field ? relative_ends_field_name(v->db, key, *field) : relative_ends_key_name(v->db, key);
+    if (is_relative)
+        relative_ends_note(v->relative_ends, name, view_ttl_base_ms(v), ms);
+    else
+        relative_ends_note_absolute(v->relative_ends, name, ms);
 }
 
 /* During a move, new and moved times count from the time of day, and the others from now_ms. */

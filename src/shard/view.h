@@ -646,8 +646,10 @@ static inline int64_t view_ttl_base_ms(const struct view *v)
 {
     return v->may_lag && v->wall_ms > v->now_ms ? v->wall_ms : v->now_ms;
 }
-/* Call it for each relative expiry time `ms` that may be stored (shard/relative_ends.h). */
-void view_note_relative_end(const struct view *v, int64_t ms);
+/* Call it when an expiry time `ms` that a client has given is stored for `key` in the selected
+ * database, or for its `field` if that is not nullptr (shard/relative_ends.h). */
+void view_note_end(const struct view *v, struct bytes key, const struct bytes *field, int64_t ms,
+                   bool is_relative);
 /* Returns the remaining lifetime of data that expires at `ms`, which is at least 0. */
 int64_t view_ttl_ms(const struct view *v, int64_t ms);
 /* Converts a client's absolute expiry time to the time that the group will have at that moment. The

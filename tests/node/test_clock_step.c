@@ -2,6 +2,7 @@
  * follow the new time (node/replica/clock_step.h). */
 #include "cluster.h"
 
+#include "base/mem.h"
 #include "node/core/core.h"
 
 #include <stdlib.h>
@@ -185,5 +186,65 @@ TEST(transactions_and_renames_during_the_move_keep_their_lifetimes)
     assert_in_range(number(k, "TTL {a}new"), 28, 30);
     assert_in_range(number(k, "TTL {b}renamed"), 27, 29);
     assert_in_range(number(k, "TTL {c}late"), 28, 30);
+    cluster_deinit(&c);
+}
+
+/* Each absolute time equals a relative one of another key, field or database, or an earlier one of
+ * its own key. */
+TEST(an_absolute_time_that_equals_a_relative_one_does_not_move)
+{
+    struct cluster c;
+    cluster_prepare(&c, 1, 1, 1);
+    struct client *k = boot(&c, -5000);
+    client_check(k,
+                 "EVAL \"for _, key in ipairs({'{t}r', '{t}own', '{t}moved'}) do "
+                 "redis.call('set', key, 1, 'ex', 500) end "
+                 "return redis.call('hsetex', KEYS[1], 'ex', 500, 'fields', 2, 'a', 1, 'z', 1)\" "
+                 "1 {t}h",
+                 ":1\r\n");
+    long long at_ms = number(k, "PEXPIRETIME {t}r");
+    client_sendf(k, "SET {t}a 1 PXAT %lld\r\nPEXPIREAT {t}own %lld", at_ms, at_ms);
+    client_sendf(k, "HSETEX {t}h PXAT %lld FIELDS 1 m 1\r\nMOVE {t}moved 3", at_ms);
+    client_sendf(k, "SELECT 3\r\nSET {t}r 1 PXAT %lld\r\nSELECT 0", at_ms);
+    client_expect(k, OK ":1\r\n:1\r\n:1\r\n" OK OK OK);
+    set_clock(&c, 5000);
+    cluster_run(&c, ACCEPTED_MS);
+    assert_int_equal(number(k, "PEXPIRETIME {t}a"), at_ms);
+    assert_int_equal(number(k, "PEXPIRETIME {t}own"), at_ms);
+    assert_int_equal(number(k, "HPEXPIRETIME {t}h FIELDS 1 m"), at_ms);
+    assert_int_equal(number(k, "HPEXPIRETIME {t}h FIELDS 1 a"), at_ms + 5000);
+    assert_int_equal(number(k, "HPEXPIRETIME {t}h FIELDS 1 z"), at_ms + 5000);
+    assert_int_equal(number(k, "PEXPIRETIME {t}r"), at_ms + 5000);
+    client_check(k, "SELECT 3", OK);
+    assert_int_equal(number(k, "PEXPIRETIME {t}r"), at_ms);
+    assert_int_equal(number(k, "PEXPIRETIME {t}moved"), at_ms + 5000);
+    cluster_deinit(&c);
+}
+
+TEST(a_full_record_keeps_the_earliest_times_and_invents_none)
+{
+    const int64_t now_ms = WORLD_EPOCH_MS, count = 1000000, locks = 10000;
+    struct relative_ends *e = relative_ends_new();
+    for (int64_t i = 0; i < count; i++)
+        relative_ends_note(e, 1, now_ms - 3 * count, now_ms - 2 * count + i);
+    for (int64_t i = 0; i < count; i++) relative_ends_note(e, 1, now_ms, now_ms + count + i);
+    for (int64_t i = 1; i <= locks; i++) relative_ends_note(e, 1, now_ms, now_ms + i);
+    relative_ends_begin_move(e, now_ms, now_ms + HOUR_MS, 0);
+    for (int64_t i = 1; i <= locks; i++) assert_true(relative_ends_must_move(e, 1, now_ms + i));
+    for (int64_t i = 0; i < 2 * count; i++) assert_false(relative_ends_must_move(e, 2, now_ms + i));
+    mem_free(e);
+}
+
+TEST(a_pause_counts_against_lifetimes_after_an_hour_without_a_time_service)
+{
+    struct cluster c;
+    cluster_prepare(&c, 1, 1, 1);
+    (void)boot(&c, 0);
+    cluster_run(&c, HOUR_MS + 5000);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "SET a 1 EX 200", OK);
+    world_pause_with_clock(c.w, 0, 600 * SECOND);
+    cluster_run(&c, 600000 + ACCEPTED_MS);
+    client_check(k, "EXISTS a", ":0\r\n");
     cluster_deinit(&c);
 }

@@ -9,6 +9,8 @@
 #include "shard/relative_ends.h"
 
 constexpr uint64_t CHECK_INTERVAL_NS = 1000 * MS;
+/* A clock that is not unset counts as set after this time, even if no time service runs. */
+constexpr uint64_t FIRST_SETTING_WITHIN_NS = 3600000 * MS;
 constexpr uint32_t CHUNKS_PER_TURN = 8;
 constexpr uint32_t CHUNK_ROWS = 64;
 constexpr size_t CHUNK_BYTES = 256 << 10;
@@ -17,7 +19,7 @@ constexpr size_t CHUNK_BYTES = 256 << 10;
  * move, and a time that has moved can look like one that has not. */
 struct position {
     struct buf row;          /* the next row to read; empty at the start of the slot */
-    int64_t fields_below_ms; /* the later fields of that hash have moved; 0 if none has */
+    struct buf fields_below; /* the progress in the fields of that row (fields_move_expiry) */
 };
 
 struct clock_step {
@@ -31,9 +33,17 @@ struct clock_step {
     struct position at;
 };
 
+static void position_deinit(struct position *p)
+{
+    buf_deinit(&p->row);
+    buf_deinit(&p->fields_below);
+}
+
 static bool is_clock_set(struct node *n)
 {
-    return n->clock.set_at_ms != CLOCK_NOT_SET_YET && io_wall_is_synchronized(n->io);
+    return n->clock.set_at_ms != CLOCK_NOT_SET_YET &&
+           (n->now - n->lifecycle.started_at > FIRST_SETTING_WITHIN_NS ||
+            io_wall_is_synchronized(n->io));
 }
 
 void clock_step_init(struct node *n)
@@ -47,7 +57,7 @@ void clock_step_free(struct node *n)
 {
     struct clock_step *s = n->replicas.clock_step;
     if (!s) return;
-    buf_deinit(&s->at.row);
+    position_deinit(&s->at);
     mem_free(s->ends);
     mem_free(s);
 }
@@ -91,7 +101,7 @@ static void chunk_read(struct chunk *c, struct view *v)
 
 /* The next two functions return false if the row needs another visit. */
 
-static bool move_key(struct chunk *c, struct view *v, struct bytes row, int64_t *fields_below_ms)
+static bool move_key(struct chunk *c, struct view *v, struct bytes row, struct buf *fields_below)
 {
     struct relative_ends *ends = c->step->ends;
     struct bytes key = keys_suffix(row, KEYS_META_HEAD);
@@ -99,13 +109,14 @@ static bool move_key(struct chunk *c, struct view *v, struct bytes row, int64_t 
     v->db = keys_meta_db(row);
     if (object_get_stored(v, v->db, key, &o) != OBJECT_OK || o.type == OBJECT_NONE) return true;
     if (o.expire_ms >= 0 && o.expire_ms < v->now_ms) return true;
-    bool moves = o.expire_ms >= 0 && relative_ends_must_move(ends, o.expire_ms);
+    uint64_t name = relative_ends_key_name(v->db, key);
+    bool moves = o.expire_ms >= 0 && relative_ends_must_move(ends, name, o.expire_ms);
     bool has_fields = fields_may_expire(v, &o);
     if (!moves && !has_fields) return true;
     c->is_locked = locks_conflict(c->locks, v->db, key, LOCK_EXCLUSIVE);
-    if (c->is_locked || (has_fields && !fields_move_expiry(v, &o, fields_below_ms))) return false;
+    if (c->is_locked || (has_fields && !fields_move_expiry(v, &o, fields_below))) return false;
     if (moves && object_get_stored(v, v->db, key, &o) == OBJECT_OK)
-        object_set_expiry(v, &o, relative_ends_move(ends, o.expire_ms));
+        object_set_expiry(v, &o, relative_ends_move(ends, name, o.expire_ms));
     return true;
 }
 
@@ -123,13 +134,15 @@ static void chunk_run(void *ctx, struct view *v)
     chunk_read(c, v);
     for (struct reader r = reader_of(buf_bytes(&c->rows)); reader_remaining(&r) && !v->missed;) {
         struct bytes row = reader_blob(&r);
-        int64_t below_ms = bytes_equal(row, buf_bytes(&at->row)) ? at->fields_below_ms : 0;
+        SCOPED_BUF below = {};
+        if (bytes_equal(row, buf_bytes(&at->row)))
+            buf_append_bytes(&below, buf_bytes(&at->fields_below));
         if (v->effects.size < v->effects_max / 4 &&
-            (keys_is_meta(row) ? move_key(c, v, row, &below_ms) : move_token(c, v, row)))
+            (keys_is_meta(row) ? move_key(c, v, row, &below) : move_token(c, v, row)))
             continue;
         buf_clear(&c->next.row);
         buf_append_bytes(&c->next.row, row);
-        c->next.fields_below_ms = below_ms;
+        buf_append_bytes(&c->next.fields_below, buf_bytes(&below));
         return;
     }
 }
@@ -140,7 +153,7 @@ static void finish_slot(struct clock_step *s)
 {
     relative_ends_finish_slot(s->ends, (uint16_t)s->slot++);
     buf_clear(&s->at.row);
-    s->at.fields_below_ms = 0;
+    buf_clear(&s->at.fields_below);
 }
 
 /* Such a transaction may yet write a time that must move. */
@@ -162,11 +175,11 @@ static bool run_chunk(struct clock_step *s, struct group *g)
     bool waits = result == SHARD_REFUSED && g->node->view.refused == VIEW_RETRY_LATER;
     buf_deinit(&c.rows);
     if (result == SHARD_DONE && c.next.row.size) {
-        buf_deinit(&s->at.row);
+        position_deinit(&s->at);
         s->at = c.next;
         return !c.is_locked;
     }
-    buf_deinit(&c.next.row);
+    position_deinit(&c.next);
     if (!waits) finish_slot(s);
     return !waits;
 }

@@ -7,7 +7,8 @@
  * (node_doubts_clock), so its groups continue from their earlier time.
  *
  * A step of a synchronized clock moves nothing, because it follows a pause of the machine, during
- * which that time has really passed.
+ * which that time has really passed. Some machines never report a synchronized clock, so the
+ * recording also ends an hour after the node's start, unless the clock is still unset.
  *
  * Threading: event loop only. */
 #ifndef SYNOD_NODE_REPLICA_CLOCK_STEP_H

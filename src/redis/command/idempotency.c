@@ -11,6 +11,7 @@
 #include "ring/slot.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
+#include "shard/relative_ends.h"
 
 #define ERR_BAD                                                                                    \
     "ERR malformed internal SYNOD ONCE request from another node; this is a bug in synod"
@@ -188,8 +189,8 @@ static uint64_t owner_of(const struct view *v)
 
 /* Begins the record of a new token. Returns false, and refuses the view, if its request may not
  * run. */
-static bool completion_begin(struct view *v, struct token_lifetime lifetime, bool adds_data,
-                             uint64_t hash, struct completion *k)
+static bool completion_begin(struct view *v, struct bytes row, struct token_lifetime lifetime,
+                             bool adds_data, uint64_t hash, struct completion *k)
 {
     int64_t from_ms = view_ttl_base_ms(v), last_ms = from_ms + IDEMPOTENCY_TTL_MS;
     int64_t end_ms =
@@ -202,7 +203,8 @@ static bool completion_begin(struct view *v, struct token_lifetime lifetime, boo
     /* If the time of the group is ahead, a copy may convert the same deadline to a later time. */
     if (lifetime.is_deadline && view_unix_ms(v) != v->now_ms) end_ms += VIEW_TIME_AHEAD_MS_MAX;
     *k = (struct completion){end_ms < last_ms ? end_ms : last_ms, hash, true, owner_of(v)};
-    if (!lifetime.is_deadline || end_ms >= last_ms) view_note_relative_end(v, k->expire_ms);
+    if (v->relative_ends && (!lifetime.is_deadline || end_ms >= last_ms))
+        relative_ends_note(v->relative_ends, relative_ends_key_name(0, row), from_ms, k->expire_ms);
     return !v->refused;
 }
 
@@ -308,7 +310,8 @@ static void run_with_token(struct view *v, const struct cmd_args *a, struct repl
     v->work_max = work_max;
     if (found == VIEW_FOUND)
         completion_reply(&stored, v, hash, out);
-    else if (found == VIEW_ABSENT && completion_begin(v, lifetime, adds_data, hash, &stored))
+    else if (found == VIEW_ABSENT &&
+             completion_begin(v, buf_bytes(&row), lifetime, adds_data, hash, &stored))
         run_and_store(v, buf_bytes(&row), c, &request, &stored, mode, out);
 }
 
@@ -338,7 +341,7 @@ enum view_result idempotency_commit(struct view *v, struct bytes row,
     size_t before = out->out->size;
     uint64_t hash = COMMIT_FINGERPRINT + owner_of(v);
     enum view_result found = completion_get(v, row, &stored);
-    if (found == VIEW_ABSENT && !completion_begin(v, lifetime, adds_data, hash, &stored))
+    if (found == VIEW_ABSENT && !completion_begin(v, row, lifetime, adds_data, hash, &stored))
         return VIEW_MISS;
     if (found == VIEW_FOUND && !completion_matches(&stored, v, hash))
         reply_error(out, ERR_TOKEN_REUSED);

@@ -89,8 +89,9 @@ void token_move_expiry(struct view *v, struct bytes row)
     SCOPED_BUF index = {};
     struct completion k;
     struct bytes value;
+    uint64_t name = relative_ends_key_name(0, row);
     if (completion_get(v, row, &k) != VIEW_FOUND || k.has_old_index ||
-        !relative_ends_must_move(v->relative_ends, k.expire_ms))
+        !relative_ends_must_move(v->relative_ends, name, k.expire_ms))
         return;
     SCOPED_BUF reply = buf_copy(k.reply);
     k.reply = buf_bytes(&reply);
@@ -98,7 +99,7 @@ void token_move_expiry(struct view *v, struct bytes row)
     if (view_get(v, buf_bytes(&index), &value) != VIEW_FOUND) return;
     int64_t stored_ms = token_index_parse(buf_bytes(&index), value).stored_ms;
     view_del(v, buf_bytes(&index));
-    k.expire_ms = relative_ends_move(v->relative_ends, k.expire_ms);
+    k.expire_ms = relative_ends_move(v->relative_ends, name, k.expire_ms);
     put_rows(v, row, &k, stored_ms + relative_ends_step_ms(v->relative_ends));
 }
 

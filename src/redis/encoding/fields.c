@@ -634,30 +634,30 @@ bool fields_sweep_row(struct view *v, struct bytes row)
 }
 
 /* A time moves up, so a descending pass meets no field twice. */
-bool fields_move_expiry(struct view *v, const struct object *o, int64_t *below_ms)
+bool fields_move_expiry(struct view *v, const struct object *o, struct buf *below)
 {
     struct fields_edit e;
     struct counted_map_cursor p;
     SCOPED_BUF name = {};
     bool is_done = false;
-    if (!*below_ms) *below_ms = INT64_MAX;
+    if (!below->size) buf_u8(below, UINT8_MAX);
     fields_begin(&e, v, o);
     for (size_t i = 0, bytes = 0; i < SWEEP_ON_ACCESS && bytes < v->effects_max / 16; i++) {
-        uint8_t below[8];
-        be64_put(below, (uint64_t)*below_ms);
-        (void)counted_map_seek(&e.maps.map[1], bytes_of(below, sizeof below), &p);
+        (void)counted_map_seek(&e.maps.map[1], buf_bytes(below), &p);
         is_done = v->missed || !p.rank || !counted_map_at(&e.maps.map[1], p.rank - 1, &p) ||
                   is_expired(v, be64_get(p.key.data));
         if (is_done) break;
-        *below_ms = (int64_t)be64_get(p.key.data);
-        if (!relative_ends_must_move(v->relative_ends, *below_ms)) continue;
-        int64_t ms = relative_ends_move(v->relative_ends, *below_ms);
-        if (ms > RDB_FIELD_EXPIRY_MAX_MS) continue;
+        int64_t ms = (int64_t)be64_get(p.key.data);
+        buf_clear(below);
+        buf_append_bytes(below, p.key);
         buf_clear(&name);
         buf_append_bytes(&name, collection_member(keys_suffix(p.key, 8)));
+        uint64_t id = relative_ends_field_name(v->db, o->key, buf_bytes(&name));
+        if (!relative_ends_must_move(v->relative_ends, id, ms)) continue;
+        ms = relative_ends_move(v->relative_ends, id, ms);
+        if (ms > RDB_FIELD_EXPIRY_MAX_MS) continue;
         fields_expire(&e, buf_bytes(&name), ms);
         bytes += name.size + e.value.size;
-        ++*below_ms; /* further fields may have the same time */
     }
     fields_end(&e);
     return is_done;

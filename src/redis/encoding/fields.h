@@ -137,9 +137,9 @@ void fields_sweep(struct view *v, struct bytes key);
  * the next field to expire, if any. Returns true if more fields have already expired. */
 bool fields_sweep_row(struct view *v, struct bytes row);
 /* Moves a bounded number of the expiry times of the hash `o`, for which fields_may_expire holds, as
- * the view's move requires (shard/relative_ends.h). *below_ms is the progress, and 0 at first.
+ * the view's move requires (shard/relative_ends.h). `below` is the progress, and empty at first.
  * Returns true if no field remains. */
-[[nodiscard]] bool fields_move_expiry(struct view *v, const struct object *o, int64_t *below_ms);
+[[nodiscard]] bool fields_move_expiry(struct view *v, const struct object *o, struct buf *below);
 /* Adds the hash at `key` to the index of expiry times, so that its expiring fields are deleted in
  * the background. Call this when a whole hash is placed under a new key, as in COPY and RENAME. */
 void fields_index(struct view *v, struct bytes key);

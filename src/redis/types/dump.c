@@ -173,7 +173,6 @@ static void restore(struct view *v, const struct restore_args *r, struct object 
     int64_t expire_ms = !r->ttl       ? -1
                         : r->absolute ? view_time_from_unix(v, r->ttl)
                                       : view_ttl_base_ms(v) + r->ttl;
-    if (!r->absolute) view_note_relative_end(v, expire_ms);
     uint8_t old_type = o->type;
     object_delete(v, o);
     if (expire_ms < 0 || expire_ms >= view_expiry_ms(v)) {
@@ -187,6 +186,7 @@ static void restore(struct view *v, const struct restore_args *r, struct object 
         }
         if (object_get(v, key, o) != OBJECT_OK) return;
         if (old_type && o->type != old_type) notify_record(v, EVENT_RETYPED, key);
+        view_note_end(v, key, nullptr, expire_ms, !r->absolute);
         if (expire_ms >= 0 && o->type != OBJECT_NONE) object_set_expiry(v, o, expire_ms);
         if (o->type != OBJECT_NONE)
             object_set_access(v, o, r->idle_s * 1000, (uint8_t)r->frequency);

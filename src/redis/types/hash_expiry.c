@@ -104,7 +104,6 @@ static bool parse_time(struct view *v, struct bytes text, const struct expiry *x
     *ms = *ms * x->unit_ms + base;
     if (x->absolute) *ms = view_time_from_unix(v, *ms);
     if (*ms > RDB_FIELD_EXPIRY_MAX_MS) *ms = RDB_FIELD_EXPIRY_MAX_MS;
-    if (!x->absolute) view_note_relative_end(v, *ms);
     return true;
 }
 
@@ -159,9 +158,10 @@ static bool condition_met(enum condition c, int64_t was_ms, int64_t ms)
 
 /* Sets the expiry of an existing field, or deletes the field if that time has passed. -1 removes
  * the expiry. */
-static void expire_field(struct fields_edit *e, struct bytes name, int64_t ms)
+static void expire_field(struct fields_edit *e, struct bytes name, int64_t ms, bool is_relative)
 {
     struct bytes old;
+    view_note_end(e->v, e->original.key, &name, ms, is_relative);
     bool past = ms >= 0 && ms <= view_expiry_ms(e->v);
     past ? (void)fields_delete(e, name, &old) : fields_expire(e, name, ms);
     notify_record(e->v,
@@ -194,7 +194,7 @@ static void expire(struct view *v, const struct cmd_args *a, const struct expiry
         } else if (!condition_met(condition, was_ms, ms)) {
             reply_i64(out, 0);
         } else {
-            expire_field(&e, f.v[i], ms);
+            expire_field(&e, f.v[i], ms, !x->absolute);
             reply_i64(out, ms <= view_expiry_ms(v) ? 2 : 1);
         }
     }
@@ -235,7 +235,7 @@ static void cmd_hpersist(struct view *v, const struct cmd_args *a, struct reply 
         int64_t was_ms;
         struct bytes value;
         bool exists = fields_edit_get(&e, f.v[i], &value, &was_ms) == VIEW_FOUND;
-        if (exists && was_ms >= 0) expire_field(&e, f.v[i], -1);
+        if (exists && was_ms >= 0) expire_field(&e, f.v[i], -1, false);
         reply_i64(out, !exists ? -2 : was_ms >= 0 ? 1 : -1);
     }
     fields_end(&e);
@@ -288,6 +288,7 @@ struct options {
     bool sets; /* the command is HSETEX */
     enum ttl_mode ttl_mode;
     int64_t ms;
+    bool is_relative;
     bool none, all;          /* FNX, FXX */
     bool no_key, key_exists; /* NX and XX of Valkey */
     struct field_args f;
@@ -322,6 +323,7 @@ static bool take_option(struct view *v, const struct cmd_args *a, uint32_t *at, 
     ++*at;
     if (keep) return true;
     struct expiry x = times[i].x;
+    o->is_relative = !x.absolute;
     x.command = o->sets ? "hsetex" : "hgetex";
     if (*at == a->count) {
         reply_error(out, "ERR missing expire time");
@@ -386,7 +388,7 @@ static void cmd_hgetex(struct view *v, const struct cmd_args *a, struct reply *o
         }
         reply_bulk(out, value);
         if (x.ttl_mode == SET || (x.ttl_mode == KEEP && was_ms >= 0))
-            expire_field(&e, f.v[i], x.ms);
+            expire_field(&e, f.v[i], x.ms, x.is_relative);
     }
     fields_end(&e);
 }
@@ -420,7 +422,7 @@ static void cmd_hsetex(struct view *v, const struct cmd_args *a, struct reply *o
         struct bytes name = f.v[2 * i];
         fields_put(&e, name, f.v[2 * i + 1]);
         notify_record(v, EVENT_FIELD_SET, name);
-        if (x.ttl_mode == SET) expire_field(&e, name, x.ms);
+        if (x.ttl_mode == SET) expire_field(&e, name, x.ms, x.is_relative);
         if (x.ttl_mode == DEFAULT) fields_expire(&e, name, -1);
     }
     fields_end(&e);

@@ -42,6 +42,7 @@ static void put(struct view *v, const struct object *o, const struct set_options
     bool keeps =
         !(opt->given & (SET_TIMES | SET_PERSIST)) || (opt->given & SET_ENX && o->expire_ms >= 0);
     if (!keeps && given_ms >= 0 && given_ms <= view_expiry_ms(v)) return object_delete(v, o);
+    if (!keeps) set_options_note_end(v, opt, o->key, given_ms);
     object_put_string(v, o, text, keeps ? o->expire_ms : given_ms);
     if (opt->given & SET_PERSIST && o->expire_ms >= 0) notify_record(v, EVENT_PERSISTS, o->key);
 }

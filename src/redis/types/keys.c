@@ -121,14 +121,12 @@ static void expire(struct view *v, const struct cmd_args *a, struct reply *out, 
     if (__builtin_mul_overflow(when, unit_ms, &when) ||
         __builtin_add_overflow(when, base_ms, &when))
         return reply_errorf(out, ERR_EXPIRE, name);
-    if (base_ms)
-        view_note_relative_end(v, when);
-    else
-        when = view_time_from_unix(v, when);
+    if (!base_ms) when = view_time_from_unix(v, when);
     if (object_get(v, a->v[1], &o) == OBJECT_MISSED) return;
     if (o.type == OBJECT_NONE || !expire_allowed(options, o.expire_ms, when))
         return reply_i64(out, 0);
 
+    view_note_end(v, o.key, nullptr, when, base_ms);
     if (when <= view_expiry_ms(v))
         object_delete(v, &o);
     else
@@ -245,7 +243,6 @@ static bool copy_contents(struct view *v, const struct object *from, const struc
                           struct reply *out)
 {
     struct contents c = {0};
-    relative_ends_note_copy(v->relative_ends, from->slot, to->slot);
     bool staged = staged_copy_run(v, from, to);
     if (staged || from->maps || string_value_size(from) > COMMAND_VALUE_MAX) {
         if (!staged && !collection_copy(v, from, to, out)) return false;
@@ -266,6 +263,17 @@ static bool has_room_in(struct view *v, uint8_t db)
     if (full) view_refuse(v, VIEW_DATA_LIMIT);
     if (!full && v->delayed_dbs >> db & 1) view_refuse_delayed(v, db);
     return !v->refused;
+}
+
+/* Call it before `from` is copied from the selected database to `to` in database `db`. */
+static void note_copy(const struct view *v, const struct object *from, uint8_t db,
+                      const struct object *to)
+{
+    if (!v->relative_ends) return;
+    if (from->expire_ms >= 0)
+        relative_ends_note_alias(v->relative_ends, relative_ends_key_name(v->db, from->key),
+                                 relative_ends_key_name(db, to->key), v->now_ms, from->expire_ms);
+    relative_ends_note_copy(v->relative_ends, from->slot, to->slot);
 }
 
 /* COPY source destination [DB db] [REPLACE] -> 1 if copied */
@@ -290,6 +298,7 @@ static void cmd_copy(struct view *v, const struct cmd_args *a, struct reply *out
         return;
     if (from.type == OBJECT_NONE || (to.type != OBJECT_NONE && !replace)) return reply_i64(out, 0);
     if (!has_room_in(v, db)) return;
+    note_copy(v, &from, db, &to);
     v->db = db;
     if (copy_contents(v, &from, &to, out)) reply_i64(out, 1);
     v->db = own;
@@ -303,11 +312,11 @@ static bool rename_object(struct view *v, const struct object *from, uint8_t db,
     struct object left = *from, moved = *from;
     uint8_t own = v->db;
     bool done = true;
+    note_copy(v, from, db, to);
     v->db = db;
     if (from->objid == 0 || from->slot != to->slot) {
         done = copy_contents(v, from, to, out);
     } else {
-        relative_ends_note_copy(v->relative_ends, from->slot, to->slot);
         left.objid = 0; /* keeps object_delete from discarding the element rows */
         moved.key = to->key;
         /* must come first: a write invalidates borrowed data */

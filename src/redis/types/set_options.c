@@ -77,9 +77,14 @@ bool set_options_expiry(const struct view *v, const struct set_options *o, const
         reply_errorf(out, ERR_EXPIRE, command);
         return false;
     }
-    if (relative) view_note_relative_end(v, t);
     *ms = relative ? t : view_time_from_unix(v, t);
     return true;
+}
+
+void set_options_note_end(const struct view *v, const struct set_options *o, struct bytes key,
+                          int64_t ms)
+{
+    view_note_end(v, key, nullptr, ms, o->given & (SET_EX | SET_PX));
 }
 
 bool set_options_check(struct view *v, const struct object *o, const struct set_options *opt,

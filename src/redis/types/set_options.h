@@ -50,6 +50,9 @@ bool set_options_parse(const struct cmd_args *a, uint32_t from, uint32_t allowed
  * error reply that names `command` and returns false. */
 bool set_options_expiry(const struct view *v, const struct set_options *o, const char *command,
                         int64_t *ms, struct reply *out);
+/* Call it when the result `ms` of set_options_expiry is stored for `key` (view_note_end). */
+void set_options_note_end(const struct view *v, const struct set_options *o, struct bytes key,
+                          int64_t ms);
 /* Sets *satisfied to whether the key `o` meets the condition of a SET-like command (NX, XX, IFEQ
  * and so on). For an IF* comparison the key must be a string or absent. Returns false if data must
  * first be loaded from disk. */

@@ -28,8 +28,9 @@ static bool reply_string(struct view *v, struct reply *out, const struct object 
 /* Stores a string whose expiry the client has given. That has an event even if the key already had
  * the same expiry. */
 static void put_expiring(struct view *v, const struct object *o, struct bytes value,
-                         int64_t expire_ms)
+                         const struct set_options *opt, int64_t expire_ms)
 {
+    set_options_note_end(v, opt, o->key, expire_ms);
     string_value_put(v, o, value, expire_ms);
     notify_record(v, EVENT_EXPIRES, o->key);
 }
@@ -64,7 +65,7 @@ static void strings_set(struct view *v, const struct cmd_args *a, struct reply *
     else if (expire_ms <= view_expiry_ms(v))
         object_delete(v, &o);
     else
-        put_expiring(v, &o, a->v[2], expire_ms);
+        put_expiring(v, &o, a->v[2], &opt, expire_ms);
 }
 
 static void strings_setnx(struct view *v, const struct cmd_args *a, struct reply *out)
@@ -83,7 +84,7 @@ static void set_with_expiry(struct view *v, const struct cmd_args *a, struct rep
     int64_t expire_ms;
     if (!set_options_expiry(v, &opt, command, &expire_ms, out)) return;
     if (object_get(v, a->v[1], &o) == OBJECT_MISSED) return;
-    put_expiring(v, &o, a->v[3], expire_ms);
+    put_expiring(v, &o, a->v[3], &opt, expire_ms);
     reply_ok(out);
 }
 
@@ -118,6 +119,7 @@ static void strings_getex(struct view *v, const struct cmd_args *a, struct reply
     }
     if ((opt.given & SET_TIMES) && !set_options_expiry(v, &opt, "getex", &expire_ms, out)) return;
     if (!reply_string(v, out, &o) || opt.given == 0) return;
+    set_options_note_end(v, &opt, o.key, expire_ms);
     if (expire_ms >= 0 && expire_ms <= view_expiry_ms(v))
         object_delete(v, &o);
     else if (expire_ms >= 0 || o.expire_ms >= 0)
@@ -270,7 +272,7 @@ static void strings_msetex(struct view *v, const struct cmd_args *a, struct repl
         struct object o;
         if (object_get(v, pairs.v[i], &o) == OBJECT_MISSED) return;
         if (opt.given & SET_TIMES)
-            put_expiring(v, &o, pairs.v[i + 1], expire_ms);
+            put_expiring(v, &o, pairs.v[i + 1], &opt, expire_ms);
         else
             string_value_put(v, &o, pairs.v[i + 1], opt.given & SET_KEEPTTL ? o.expire_ms : -1);
     }
