@@ -16,6 +16,8 @@
 #define POLL_FIRST (20 * MS)
 #define POLL_LAST  (500 * MS)
 
+constexpr uint64_t MAP_WAIT_NS = 10'000 * MS; /* of a submission, for a new cluster's first map */
+
 #define RESULT_BYTES_MAX  (64u << 20) /* of a result that is returned whole */
 #define PAGE_BYTES_MAX    (4u << 20)  /* a page ends with the row that reaches this size */
 #define PAGE_ROWS_DEFAULT 1000
@@ -45,7 +47,9 @@ struct job_request {
     bool grouped; /* the query is GROUP, whose rows and notes come from several reduce tasks */
     bool polls;   /* polls group 0 again at poll_at */
     uint64_t poll_at, began;
-    uint64_t until; /* the deadline of JOB WAIT */
+    uint64_t until;           /* the deadline of JOB WAIT */
+    struct buf spec;          /* of a submission that has not been sent yet */
+    uint32_t user, submitter; /* as in the row 'u' (job.h) */
     /* State for fetching a result. */
     uint64_t page_rows;    /* the most rows to return; 0 for the whole result */
     struct buf cursor;     /* the start of the requested page, and later that of the next page */
@@ -76,6 +80,7 @@ static void job_request_free(struct job_request *c)
     if (c->gather) gather_cancel(c->gather);
     list_remove(&c->link);
     buf_deinit(&c->name);
+    buf_deinit(&c->spec);
     buf_deinit(&c->pairs);
     buf_deinit(&c->result);
     buf_deinit(&c->cursor);
@@ -675,10 +680,31 @@ static void on_list_reply(void *ctx, struct parsed_reply got)
 
 /* ---- starting a request ---- */
 
+/* Waits for the cluster version, which decides whether the job is bound to its user. */
+static void send_submission(struct job_request *c)
+{
+    struct node *n = c->node;
+    if (!n->ring.cluster_version) {
+        if (n->now - c->began >= MAP_WAIT_NS) return finish_refused(c, FAILURE_NOT_JOINED, NULL);
+        return node_schedule_tick(n, n->now + POLL_FIRST);
+    }
+    SCOPED_BUF spec = c->spec, user = {};
+    c->spec = (struct buf){};
+    buf_u32(&user, c->user);
+    buf_u32(&user, n->ring.cluster_version >= JOB_SUBMITTER_CLUSTER_VERSION ? c->submitter : 0);
+    jobs_call(
+        n, "synod|job",
+        (struct bytes[]){BYTES("NEW"), buf_bytes(&c->name), buf_bytes(&spec), buf_bytes(&user)}, 4,
+        on_submit_reply, c);
+}
+
 void job_commands_tick(struct node *n)
 {
     LIST_FOR_EACH_SAFE (struct job_request, c, &jobs_of(n)->client_commands, link)
-        if (c->polls && node_due(n, c->poll_at)) request_rows(c);
+        if (c->spec.size)
+            send_submission(c);
+        else if (c->polls && node_due(n, c->poll_at))
+            request_rows(c);
 }
 
 static struct job_request *job_request_new(struct client *client, const struct command *cmd,
@@ -719,7 +745,6 @@ static void submit(struct client *client, const struct command *cmd, const struc
 {
     struct job_spec spec;
     struct job_spec_error error;
-    SCOPED_BUF encoded = {0}, user = {0};
     char random_name[32];
     bool run = op == JOB_COMMAND_RUN;
     bool valid = run ? job_spec_run(a->v + 2, a->count - 2, &spec, &error)
@@ -738,16 +763,12 @@ static void submit(struct client *client, const struct command *cmd, const struc
                        prng_u64(&client->node->random));
         spec.name = bytes_str(random_name);
     }
-    job_spec_encode(&spec, &encoded);
-    bool names_submitter = client->user->owner && /* the rescue user has none */
-                           client->node->ring.cluster_version >= JOB_SUBMITTER_CLUSTER_VERSION;
-    buf_u32(&user, client->user_id);
-    buf_u32(&user, names_submitter ? client->user->id : 0);
     struct job_request *c = job_request_new(client, cmd, a, op);
     buf_append_bytes(&c->name, spec.name);
-    jobs_call(c->node, "synod|job",
-              (struct bytes[]){BYTES("NEW"), spec.name, buf_bytes(&encoded), buf_bytes(&user)}, 4,
-              on_submit_reply, c);
+    job_spec_encode(&spec, &c->spec);
+    c->user = client->user_id;
+    c->submitter = client->user->owner ? client->user->id : 0; /* the rescue user has no owner */
+    send_submission(c);
 }
 
 static bool get_timeout(const struct cmd_args *a, int64_t *ms, struct reply *out)

@@ -488,6 +488,23 @@ TEST(a_job_fails_once_its_user_may_no_longer_submit_it, CI)
     }
 }
 
+TEST(a_job_that_arrives_before_the_first_map_is_bound_to_its_user)
+{
+    struct cluster c;
+    cluster_prepare(&c, 1, 1, 0);
+    cluster_start(&c, 0);
+    while (!c.member[0].node->lifecycle.active) cluster_run(&c, 1);
+    struct client *k = client_open(&c, 0);
+    assert_int_equal(c.member[0].node->ring.cluster_version, 0);
+    submit_tables(k, "j", "300", "out:", "JSON", NULL);
+    expect_reply(k, "$16");
+    client_check(k, "ACL SETUSER u on nopass ~* &* +@all", "+OK\r\n");
+    client_check(k, "AUTH u x", "+OK\r\n");
+    client_check(k, "ACL SETUSER default off", "+OK\r\n");
+    expect_text(k, "JOB WAIT j 60000", "failed");
+    cluster_deinit(&c);
+}
+
 TEST(into_writes_no_key_to_a_full_database)
 {
     struct cluster c;
