@@ -5,10 +5,12 @@ Usage: users.py SYNOD
 """
 import base64
 import json
+import os
 import pathlib
 import random
 import re
 import sys
+import threading
 import urllib.error
 import urllib.request
 
@@ -302,6 +304,19 @@ def a_thousand_users_reach_a_new_node(env):
     c.joined(other.start())
     until(20, "the new node has the users", lambda: other.do("AUTH", "u998", 998) == b"OK")
     expect(authenticated(other, "u998", 998).do("KEYS", "*") == [])
+
+
+@scenario(backends=("epoll",))
+def an_acl_file_may_be_a_pipe_that_is_written_once(env):
+    c, users = env.cluster(nodes=1), pathlib.Path(env.dir, "users")
+    os.mkfifo(users, 0o600)
+    threading.Thread(target=users.write_text, args=("user app on >p ~* +@all\n", "ascii"), daemon=True).start()
+    n = c.nodes[0]
+    n.extra = ["--aclfile", str(users)]
+    expect(authenticated(c.up().any(), "app", "p").do("SET", "k", "v") == b"OK")
+    until(20, "the cluster has stored a user", lambda: n.do("ACL", "SETUSER", "other") == b"OK")
+    expect("cannot access" in n.do("ACL", "LOAD"))
+    expect(n.do("GET", "k") == b"v")
 
 
 if __name__ == "__main__":
