@@ -205,16 +205,54 @@ TEST(an_edit_applies_rights_and_passwords_that_an_earlier_save_had)
     cluster_deinit(&c);
 }
 
-TEST(an_edit_to_a_password_that_a_command_has_removed_still_revokes_the_former_one)
+TEST(an_edit_to_a_password_that_a_command_has_removed_keeps_the_last_one)
 {
     start(false, "user bob on >p1 >p2");
     call(0, "ACL SETUSER bob <p1");
     edit_all("user bob on >p2", 0);
     edit_all("user bob on >p1", 1);
-    expect_user("bob", "on");
+    expect_user("bob", "on >p2");
     assert_true(has_warned);
     edit_all("user bob on >p2", 2);
     expect_user("bob", "on >p2");
+    cluster_deinit(&c);
+}
+
+TEST(a_file_that_is_put_back_after_a_save_locks_nobody_out)
+{
+    const char *text = "user bob on >p1\nuser eve on >p1";
+    start(false, text);
+    call(0, "ACL SETUSER bob resetpass >p2"), call(0, "ACL SETUSER eve nopass"),
+        call(0, "ACL SAVE");
+    write_file(0, text), restart(0);
+    expect_user("bob", "on >p2"), expect_user("eve", "on >p1");
+    assert_true(has_warned);
+    cluster_deinit(&c);
+}
+
+/* Variables, and files that an init container copies, change only at each node's restart. */
+TEST(a_rolling_edit_undoes_no_command_between_the_restarts)
+{
+    const char *text = "user bob on >p1\nuser eve on >p2 ~*";
+    start(false, "user bob off >p1\nuser eve on >p1 ~a");
+    write_file(0, text), restart(0);
+    call(0, "ACL SETUSER bob off"), call(0, "ACL SETUSER eve >p3 resetkeys ~a");
+    write_file(1, text), restart(1);
+    expect_user("bob", "off >p1"), expect_user("eve", "on >p2 >p3 ~a");
+    assert_true(has_warned);
+    cluster_deinit(&c);
+}
+
+TEST(an_edit_of_unknown_age_narrows_but_does_not_widen_what_a_command_has_changed)
+{
+    start(false, "user bob off >p1\nuser eve on >p1\nuser ann on >p1");
+    call(0, "ACL SETUSER bob on +get"), call(0, "ACL SETUSER bob off -@all");
+    call(0, "ACL SETUSER eve ~a:*"), call(0, "ACL SETUSER eve resetkeys ~a:b*");
+    call(0, "ACL SETUSER ann ~a:b*"), call(0, "ACL SETUSER ann resetkeys ~a:* +get");
+    edit_all("user bob on >p1 +get\nuser eve on >p1 ~a:*\nuser ann on >p1 ~a:b*", 0);
+    expect_user("bob", "off >p1"), expect_user("eve", "on >p1 ~a:b*");
+    expect_user("ann", "on >p1 ~a:b*");
+    assert_true(has_warned);
     cluster_deinit(&c);
 }
 

@@ -24,13 +24,14 @@ struct file_contents {
 
 struct file_edits {
     struct file_contents recorded, present;
-    uint32_t version;       /* for struct file_edit; a part of the record */
-    struct buf own_history; /* likewise */
-    uint64_t looked_epoch;  /* of the map at the last look */
-    struct buf file_text;   /* of the ACL file at the start, or at the last look */
-    struct buf users_text;  /* of the pending or last edit, after without_option */
-    struct buf start_users; /* the recorded users at the start */
-    struct buf outdated;    /* names, for file_edits_outdated_users */
+    uint32_t version;         /* for struct file_edit; a part of the record */
+    uint32_t changed_version; /* likewise */
+    struct buf own_history;   /* likewise */
+    uint64_t looked_epoch;    /* of the map at the last look */
+    struct buf file_text;     /* of the ACL file at the start, or at the last look */
+    struct buf users_text;    /* of the pending or last edit, after without_option */
+    struct buf start_users;   /* the recorded users at the start */
+    struct buf outdated;      /* names, for file_edits_outdated_users */
     bool has_checked_users;
     bool has_newer_file; /* a look has found an edit that the record lacks */
     bool has_users_file, has_record;
@@ -222,7 +223,8 @@ bool file_edits_start(struct node *n, bool founds, char *error, size_t error_siz
     replace(&e->start_users, buf_bytes(&e->recorded.users));
     e->has_checked_users = !e->has_users_file && !e->users_are_pending;
     e->founds = founds;
-    if (!e->has_record && !n->ring.epoch) e->version = file_history_version(BYTES(""));
+    if (!e->has_record && !n->ring.epoch)
+        e->version = e->changed_version = file_history_version(BYTES(""));
     if (!e->has_record && founds) buf_clear(&e->recorded.settings);
     if (!e->has_record || n->access.epoch) n->cluster.map.dirty = true;
     e->has_checked_settings = !e->present.settings.size || n->config.lanes.self.index;
@@ -252,6 +254,7 @@ void file_edits_put_record(const struct node *n, struct buf *out)
     buf_blob(&record, buf_bytes(&n->access.edits->recorded.settings));
     buf_u32(&record, n->access.edits->version);
     buf_blob(&record, buf_bytes(&n->access.edits->own_history));
+    buf_u32(&record, n->access.edits->changed_version);
     buf_u64(out, hash64(buf_bytes(&record), n->identity.cluster));
     buf_blob(out, buf_bytes(&record));
 }
@@ -265,11 +268,13 @@ void file_edits_load_record(struct node *n, struct reader *in)
     struct bytes users = reader_blob(&r), settings = reader_blob(&r);
     uint32_t version = reader_u32(&r);
     struct bytes own_history = reader_blob(&r);
+    uint32_t changed_version = reader_u32(&r);
     if (in->bad || r.bad || hash64(record, n->identity.cluster) != sum) return;
     replace(&e->recorded.users, users);
     replace(&e->recorded.settings, settings);
     replace(&e->own_history, own_history);
     e->version = version;
+    e->changed_version = changed_version;
     e->has_record = true;
     if (e->has_users_file) set_present_users(n, buf_bytes(&e->file_text));
     e->users_are_pending = e->has_users_file && !bytes_equal(users, buf_bytes(&e->present.users));
@@ -288,7 +293,8 @@ static struct file_edit edit_to(const struct node *n, const struct buf *text)
     /* A starting node loads its users before the cluster version. */
     bool is_early = n->ring.cluster_version && !has_history(n);
     return (struct file_edit){buf_bytes(&e->recorded.users), buf_bytes(text),
-                              buf_bytes(&e->own_history), is_early ? 0 : e->version};
+                              buf_bytes(&e->own_history), is_early ? 0 : e->version,
+                              is_early ? 0 : e->changed_version};
 }
 
 /* Records that the node's file said `file`, a row, when the cluster had the users of `row`. */
@@ -299,6 +305,7 @@ static void record_users(struct node *n, struct bytes file, struct bytes row)
     bool is_changed = !bytes_equal(file, buf_bytes(&e->recorded.users));
     n->cluster.map.dirty |= is_changed || version != e->version;
     e->version = version;
+    if (is_changed || !e->changed_version) e->changed_version = version;
     e->users_are_pending = false;
     if (!is_changed) return;
     SCOPED_BUF history = {};
@@ -389,9 +396,13 @@ static void look_at_file(struct node *n)
     struct file_edit edit = edit_to(n, &text);
     if (!file_history_settle_edit(row, &edit, &settled)) return;
     bool is_settled = bytes_equal(buf_bytes(&settled), buf_bytes(&file));
+    uint32_t changed_version = e->changed_version;
     /* ACL LOAD of a corrected file ends an edit that group 0 rejects. */
     if (is_settled || !was_pending) record_users(n, buf_bytes(&settled), row);
-    if (!is_settled) return;
+    if (!is_settled) {
+        e->changed_version = changed_version; /* the rest of the edit is as old as it was */
+        return;
+    }
     e->has_newer_file = false;
     replace(&e->users_text, buf_bytes(&text));
     if (e->outdated.size) list_outdated_users(n, row);
@@ -482,7 +493,7 @@ static void send_early_change(struct node *n)
 static void send_users(struct node *n)
 {
     const struct file_edits *e = n->access.edits;
-    char version[REPLY_I64_MAX];
+    char version[REPLY_I64_MAX], changed[REPLY_I64_MAX];
     if (!has_history(n)) return send_early_change(n);
     struct bytes words[] = {BYTES("users"),
                             n->access.epoch ? BYTES("") : buf_bytes(&n->access.row),
@@ -490,7 +501,8 @@ static void send_users(struct node *n)
                             buf_bytes(&e->recorded.users),
                             buf_bytes(&e->users_text),
                             buf_bytes(&e->own_history),
-                            bytes_of(version, reply_format_i64(version, e->version))};
+                            bytes_of(version, reply_format_i64(version, e->version)),
+                            bytes_of(changed, reply_format_i64(changed, e->changed_version))};
     n->access.edits->is_sending = true;
     router_send_args(n, 0, "synod|map", words, COUNT_OF(words), on_users_reply, n);
 }

@@ -7,6 +7,7 @@ constexpr size_t NAMES_BYTES_MAX = 100;
 constexpr uint32_t BY_COMMAND = UINT32_MAX;
 
 enum part : uint8_t { PART_STATE, PART_PASSWORDS, PART_RIGHTS, PART_LINE, PART_ONE_PASSWORD };
+enum event : uint8_t { EVENT_FILE_GAVE = 1, EVENT_COMMAND_TOOK };
 
 /* ---- digests ---- */
 
@@ -51,6 +52,11 @@ static uint64_t digest_of(const struct user *u, enum part part)
         user_describe(&rights, &value);
     }
     return digest_with(u, part, buf_bytes(&value));
+}
+
+static uint64_t event_of(const struct user *u, enum part part, enum event event)
+{
+    return hash_mix(digest_of(u, part) + event);
 }
 
 /* A user loses this value when it is created. */
@@ -132,6 +138,17 @@ static void put_losses(const struct user *before, const struct user *after, uint
     }
 }
 
+/* Either user may be nullptr. */
+static void put_events(const struct user *before, const struct user *after, uint32_t version,
+                       bool is_command, struct buf *losses)
+{
+    const struct user *u = is_command ? before : after;
+    for (enum part part = 0; u && part < PART_LINE; part++)
+        if (!have_same_part(before, after, part) && !(is_command && part == PART_PASSWORDS))
+            put_loss(losses, event_of(u, part, is_command ? EVENT_COMMAND_TOOK : EVENT_FILE_GAVE),
+                     version);
+}
+
 /* Appends the losses that no later one repeats, and returns the horizon that they have. */
 static uint32_t keep_newest_losses(const struct history *h, struct buf *kept)
 {
@@ -157,11 +174,15 @@ void file_history_append(struct bytes row, const struct users *before, const str
     h.version += h.version < BY_COMMAND - 1;
     for (uint32_t i = 0; i < before->count; i++) {
         const struct user *u = before->user[i], *now = users_find(after, bytes_str(u->name));
-        if (!users_have_same_rules(u, now)) put_losses(u, now, h.version, is_command, &losses);
+        if (users_have_same_rules(u, now)) continue;
+        put_events(u, now, h.version, is_command, &losses);
+        put_losses(u, now, h.version, is_command, &losses);
     }
-    for (uint32_t i = 0; i < after->count; i++)
-        if (!users_find(before, bytes_str(after->user[i]->name)))
-            put_loss(&losses, absence_of(after->user[i]), h.version);
+    for (uint32_t i = 0; i < after->count; i++) {
+        if (users_find(before, bytes_str(after->user[i]->name))) continue;
+        put_events(nullptr, after->user[i], h.version, is_command, &losses);
+        put_loss(&losses, absence_of(after->user[i]), h.version);
+    }
     h.losses = buf_bytes(&losses);
     history_index(&h);
     buf_u32(out, 0);
@@ -171,11 +192,60 @@ void file_history_append(struct bytes row, const struct users *before, const str
     map_deinit(&h.by_digest);
 }
 
+/* ---- comparing rights; these functions return false if in doubt ---- */
+
+static bool has_pattern(struct bytes list, uint8_t access, struct bytes pattern)
+{
+    for (struct reader r = reader_of(list); reader_remaining(&r);) {
+        uint8_t flags = reader_u8(&r);
+        struct bytes wider = reader_blob(&r), own = pattern;
+        if (flags & USER_PREFIX && wider.size && own.size >= wider.size) own.size = --wider.size;
+        if (!(access & ~flags) && bytes_equal(own, wider)) return true;
+    }
+    return false;
+}
+
+/* `granted` is the access that needs no pattern. */
+static bool has_patterns(const struct buf *list, uint8_t granted, const struct buf *wanted)
+{
+    for (struct reader r = reader_of(buf_bytes(wanted)); reader_remaining(&r);) {
+        uint8_t access = reader_u8(&r) & ~USER_PREFIX;
+        struct bytes pattern = reader_blob(&r);
+        if (!(granted && !(access & ~granted)) && !has_pattern(buf_bytes(list), access, pattern))
+            return false;
+    }
+    return true;
+}
+
+static bool selector_covers(const struct selector *a, const struct selector *b)
+{
+    for (size_t i = 0; i < USER_COMMANDS_MAX / 64; i++)
+        if (b->commands[i] & ~a->commands[i]) return false;
+    return !(b->databases & ~a->databases) && !(b->all_keys_access & ~a->all_keys_access) &&
+           (!b->first_args.size ||
+            bytes_equal(buf_bytes(&a->first_args), buf_bytes(&b->first_args))) &&
+           has_patterns(&a->keys, a->all_keys_access, &b->keys) &&
+           (a->all_channels || (!b->all_channels && has_patterns(&a->channels, 0, &b->channels)));
+}
+
+/* Returns true if `a` may do all that `b` may. */
+static bool covers(const struct user *a, const struct user *b)
+{
+    for (uint32_t i = 0; i < b->selectors; i++) {
+        bool is_covered = false;
+        for (uint32_t k = 0; k < a->selectors; k++)
+            is_covered |= selector_covers(&a->selector[k], &b->selector[i]);
+        if (!is_covered) return false;
+    }
+    return a->audit == b->audit && a->clients_max == b->clients_max && a->ops_max == b->ops_max &&
+           a->bytes_max == b->bytes_max;
+}
+
 /* ---- edits ---- */
 
 struct edit {
     struct history cluster, own;
-    uint32_t version;
+    uint32_t version, changed_version;
     struct users *former, *present;
     uint32_t first; /* 1 if the present file has no line for `default`, and otherwise 0 */
     /* The user in question: its former line, its present line, and the cluster's user. The first
@@ -188,8 +258,9 @@ static bool edit_begin(struct edit *e, struct bytes row, const struct file_edit 
                        struct buf *error)
 {
     struct map named = {};
-    *e = (struct edit){history_of(row), history_of(from->own_history), from->version,
-                       users_decode(from->before), users_decode(BYTES(""))};
+    *e = (struct edit){
+        history_of(row),       history_of(from->own_history), from->version,
+        from->changed_version, users_decode(from->before),    users_decode(BYTES(""))};
     history_index(&e->cluster);
     history_index(&e->own);
     bool good = users_load_lines(e->present, from->after, &named, error);
@@ -225,9 +296,25 @@ static bool is_superseded(const struct edit *e, const struct user *line, enum pa
     return lost_at(&e->cluster, digest_of(line, part)) > e->version;
 }
 
+static bool may_follow_edit(const struct edit *e, enum part part, enum event event)
+{
+    return lost_at(&e->cluster, event_of(e->after, part, event)) > e->changed_version;
+}
+
+/* Returns true if the edit may have been made before the node's last look, and overridden since. */
+static bool may_be_stale(const struct edit *e, enum part part)
+{
+    bool may_widen = part == PART_RIGHTS ? !covers(e->user, e->after) : e->after->on;
+    bool may_be_forgotten = e->changed_version < e->cluster.horizon && part != PART_PASSWORDS &&
+                            !have_same_part(e->before, e->user, part);
+    return may_follow_edit(e, part, EVENT_FILE_GAVE) ||
+           (may_widen && (may_be_forgotten || may_follow_edit(e, part, EVENT_COMMAND_TOOK)));
+}
+
 static bool may_replace(const struct edit *e, enum part part)
 {
     return !have_same_part(e->before, e->after, part) && !is_superseded(e, e->after, part) &&
+           !may_be_stale(e, part) &&
            (!lacks_history(e) || have_same_part(e->before, e->user, part));
 }
 
@@ -262,6 +349,11 @@ static bool take_passwords(const struct edit *e, struct user *to)
     return has_new || !has_refused;
 }
 
+static bool can_log_in(const struct user *u)
+{
+    return u->nopass || u->hashes.size;
+}
+
 /* Sets the user's passwords, except those that have left its line. */
 static void keep_passwords(const struct edit *e, struct user *to)
 {
@@ -272,6 +364,10 @@ static void keep_passwords(const struct edit *e, struct user *to)
         if (!has_password(e->before, password) || has_password(e->after, password))
             add_password(to, password);
     }
+    if (can_log_in(to) || !can_log_in(e->user) || !can_log_in(e->after)) return;
+    /* A refused edit must not lock the user out. Any password is safer than `nopass`. */
+    const struct user *kept = e->user->nopass ? e->after : e->user;
+    for (size_t i = 0; i < password_count(kept); i++) add_password(to, password_at(kept, i));
 }
 
 /* `with` may share its memory with the user that it replaces. */

@@ -6,9 +6,13 @@
  *
  * 1. A removed line, a removed password and `off` always apply.
  * 2. Any other edited part replaces that of the user, unless it is *superseded*: the cluster has
- *    had that value, and lost it after the node last looked at its file.
+ *    had that value, and lost it after the node last looked at its file. A look proves little,
+ *    because variables and copied files change only at a restart. So the part also stays if, since
+ *    the node's file last changed, another file has brought the same value, or a command has
+ *    removed that value and the edit may widen access.
  * 3. A password that a command has removed never returns. One that a file has removed returns only
- *    through a node whose own file has lost it too, because that is a deliberate rollback.
+ *    through a node whose own file has lost it too, because that is a deliberate rollback. If the
+ *    line's passwords are refused, rule 1 does not take the user's last ones.
  * 4. Only a new line with a password that rule 3 allows, or without any, creates a user.
  *
  * If the history does not reach back to the node's last look, the edit creates no user, and rule 2
@@ -17,6 +21,8 @@
  * From cluster version 28, the cluster's history follows the users in their row (users.h):
  *
  *   0:4, version:4, horizon:4, then for each loss, the oldest first: digest:8, version:4
+ *
+ * The two events of rule 2 are stored like losses, under digests of their own.
  *
  * Threading: a history belongs to one thread. */
 #ifndef SYNOD_REDIS_ACL_FILE_HISTORY_H
@@ -33,6 +39,7 @@ struct file_edit {
     struct bytes own_history; /* of the node's file, as from file_history_append */
     /* The version of the cluster's history at the node's last look, or 0 if it kept none. */
     uint32_t version;
+    uint32_t changed_version; /* likewise, when the node last saw its file change */
 };
 
 /* In all of these functions, `row` is a row of users, which may lack a history. */

@@ -192,10 +192,13 @@ static bool apply_change(struct users *all, struct bytes row, const struct cmd_a
     if (arg_is(a, 4, "set") && a->count == 7)
         return users_set(all, a->v[5], a->v[6], error) && user_check_names(a->v[6], error);
     if (arg_is(a, 4, "load") && a->count == 6) return users_load(all, a->v[5], error);
-    int64_t version;
-    if (arg_is(a, 4, "edit") && a->count == 9 && bytes_to_i64(a->v[8], &version))
+    int64_t version, changed;
+    if (arg_is(a, 4, "edit") && a->count == 10 && bytes_to_i64(a->v[8], &version) &&
+        bytes_to_i64(a->v[9], &changed))
         return file_history_apply_edit(
-            row, &(struct file_edit){a->v[5], a->v[6], a->v[7], (uint32_t)version}, all, error);
+            row,
+            &(struct file_edit){a->v[5], a->v[6], a->v[7], (uint32_t)version, (uint32_t)changed},
+            all, error);
     for (uint32_t i = 5; i < a->count && arg_is(a, 4, "del"); i++) {
         struct user *u = users_find(all, a->v[i]);
         if (u == all->user[0]) return FAIL("The 'default' user cannot be removed");
