@@ -382,6 +382,35 @@ TEST(an_absent_node_with_the_last_copy_of_a_key_stays_a_member_and_supplies_it)
     cluster_deinit(&c);
 }
 
+/* Node 3 boots once without its volume. The volume then returns, or the damage is repaired. */
+TEST(a_replaced_disk_with_the_last_copy_of_a_key_stays_a_member_until_the_repair, CI)
+{
+    for (int returns = 0; returns < 2; returns++) {
+        struct cluster c;
+        start(&c, 3);
+        cluster_kill(&c, 2);
+        cluster_copy_disk(&c, 2);
+        for (uint32_t i = 0; i < 2; i++) corrupt(&c, i, 5000, 5200), scrub(&c, i);
+        run(&c, 5000);
+        cluster_wipe(&c, 2);
+        cluster_start(&c, 2);
+        run(&c, 40000);
+        assert_int_equal(node_replacement(c.member[0].node, 3), 4);
+        assert_true(group_replica_on(replica_on(&c, 0), 3));
+        if (returns) {
+            cluster_kill(&c, 2);
+            cluster_restore_disk(&c, 2);
+            cluster_start(&c, 2);
+            run(&c, 20000);
+            assert_int_equal(count_unreadable(&c, 0), 0);
+        } else {
+            for (uint32_t i = 0; i < 2; i++) engine_mem_heal(c.member[i].disk);
+            AWAIT(&c, !group_replica_on(replica_on(&c, 0), 3));
+        }
+        cluster_deinit(&c);
+    }
+}
+
 static void exceed_wal_quota(struct cluster *c)
 {
     struct client *k = client_open(c, 0);

@@ -109,7 +109,8 @@ static bool has_all_data(const struct group *g, const struct paxos_member *m, bo
 }
 
 /* INV-REPAIR-2: a data replica is removed only if a reachable one remains that has all data, or if
- * its disk can never return. It may have the last copy of keys that the others cannot read. */
+ * its node was removed. It may have the last copy of keys that the others cannot read. That holds
+ * for a replaced node too, because its disk may return. */
 static bool removes_last_copy(const struct group *g, const struct paxos_config *next)
 {
     bool removes = false;
@@ -117,8 +118,7 @@ static bool removes_last_copy(const struct group *g, const struct paxos_config *
          m++) {
         if (node_row(g->node, m->node)->witness) continue;
         if (paxos_config_member(next, m->node) < 0)
-            removes |= m->role == PAXOS_VOTER && node_is_member(g->node, m->node) &&
-                       !node_replacement(g->node, m->node);
+            removes |= m->role == PAXOS_VOTER && node_is_member(g->node, m->node);
         else if (takes_part(g, m) && has_all_data(g, m, false))
             return false;
     }

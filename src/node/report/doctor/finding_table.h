@@ -80,7 +80,8 @@
     X(NODE_DEAD, TOLERANCE, VIEW, "Run `synod node remove {node}`.") \
     X(NODE_REPLACED, TOLERANCE, VIEW, \
       "Wait for the moves that `synod status` shows. If moves are stopped, run " \
-      "`synod set moves-max 2`.") \
+      "`synod set moves-max 2`. If keys are unreadable, they wait for the old disk or for " \
+      "`synod repair`.") \
     X(NODE_MEMORY, TOLERANCE, OWN, \
       "Disconnect clients with a large `omem` in `CLIENT LIST`, or run " \
       "`CONFIG SET node-memory SIZE` on the node.") \
