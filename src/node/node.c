@@ -266,6 +266,15 @@ static bool listen_for_clients(struct node *n, char *error, size_t error_size)
     return true;
 }
 
+/* A surplus lane that is in contact has drained, even if it has yet to drop its last replica. */
+bool node_may_have_last_copy(const struct node *n)
+{
+    bool has_rows = false;
+    for (uint32_t i = 0; i < n->group_count; i++)
+        has_rows |= n->group[i]->shard && !n->group[i]->lifecycle.dropping;
+    return has_rows && !(n->config.lanes.self.surplus && availability_serving_node(n->group[0]));
+}
+
 /* A lane takes none of its host's clients before it has joined, or if it is about to leave. */
 static bool wants_shared_ports(const struct node *n, bool is_member)
 {

@@ -151,7 +151,7 @@ struct node_callbacks {
      * program may restart it at once, after moving aside a data directory that has lost writes. If
      * this is NULL, the fatal error callback is called instead. */
     void (*restart)(void *ctx, const char *reason);
-    /* Called when the cluster has removed the node, which therefore holds no needed data. Must
+    /* Called when the cluster has removed the node (see node_may_have_last_copy). Must
      * terminate the node. If this is NULL, the fatal error callback is called instead. */
     void (*removed)(void *ctx, const char *reason);
     /* Deletes the data that the node has set aside, unless that was less than age_min_s ago.
@@ -392,6 +392,8 @@ bool node_stop(struct node *n);
 
 /* Returns true once the cluster map has this node's host, so that its other lanes can join. */
 bool node_lane_is_registered(const struct node *n);
+/* Returns false if the data of this removed node is certain to be obsolete. */
+[[nodiscard]] bool node_may_have_last_copy(const struct node *n);
 
 /* Returns true if a client sent SHUTDOWN or the node needs a restart. */
 bool node_wants_stop(const struct node *n);

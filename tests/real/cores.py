@@ -240,6 +240,25 @@ def a_rolled_back_lane_0_rejoins_beside_the_other_lanes(env):
     expect_keys(c)
 
 
+@scenario(limit=240, real_timers=True)
+def a_volume_that_returns_after_its_replacement_keeps_the_data_of_every_lane(env):
+    c = env.cluster(groups=4, cores=2).up()
+    n, volume = c.nodes[2], os.path.join(c.dir, "volume")
+    c.await_lanes()
+    write_keys(c)
+    before = {lane["id"] for lane in n.lanes()}
+    stop(n)
+    os.rename(n.dir, volume)
+    n.start()
+    until(120, "the old lanes are removed", lambda: all(
+        node["id"] not in before or node["status"] == "removed" for node in c.nodes[0].status()["nodes"]))
+    stop(n)
+    shutil.rmtree(n.dir)
+    os.rename(volume, n.dir)
+    n.start()
+    until(30, "lane 1 is set aside", lambda: os.path.exists(os.path.join(n.dir, "aside-lane-1", "engine")))
+
+
 @scenario(limit=240, tag="slow", real_timers=True)
 def hosts_join_fail_stop_and_leave_under_load(env):
     c = env.cluster(nodes=1, groups=8, cores=2, spares=3).up()

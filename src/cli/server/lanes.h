@@ -19,8 +19,9 @@
 #define LANES_HOST_FILE  "host" /* in the data directory: the host's id */
 #define LANES_DIR_PREFIX "lane-"
 
-/* The exit status with which a lane tells the supervisor that the cluster has removed it. */
-#define LANE_EXIT_REMOVED 3
+/* The exit statuses with which a lane tells the supervisor that the cluster has removed it. */
+#define LANE_EXIT_REMOVED           3
+#define LANE_EXIT_REMOVED_WITH_DATA 4 /* it has not drained */
 
 /* ---- the supervisor (supervisor.c) ---- */
 

@@ -316,11 +316,11 @@ static bool has_data_to_keep(const char *dir)
     return has;
 }
 
-bool quarantine_lane(const char *dir, const char *lane_dir, log_line_fn *log)
+bool quarantine_lane(const char *dir, const char *lane_dir, bool has_replicas, log_line_fn *log)
 {
     char path[PATH_MAX], line[2 * PATH_MAX + 256];
     unsigned number = 0;
-    if (!has_data_to_keep(lane_dir)) return false;
+    if (!has_replicas && !has_data_to_keep(lane_dir)) return false;
     do snprintf(path, sizeof path, "%s/" QUARANTINE_PREFIX "lane-%u", dir, ++number);
     while (access(path, F_OK) == 0);
     if (rename(lane_dir, path) == 0)

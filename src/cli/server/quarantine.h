@@ -20,9 +20,10 @@ bool quarantine_if_rolled_back(struct io *io, const char *dir, log_line_fn *log,
  * NUL. Returns false, with a message in `error`, if the move fails. */
 bool quarantine_engine_files(struct io *io, const char *dir, const struct buf *names,
                              log_line_fn *log, char *error, size_t error_size);
-/* Returns true if the directory of a removed lane must not be deleted, because it has a forked
- * replica or a quarantine. It then becomes "aside-lane-N" in the host's data directory `dir`. */
-bool quarantine_lane(const char *dir, const char *lane_dir, log_line_fn *log);
+/* Returns true if the directory of a removed lane must not be deleted, because it has
+ * replicas, a mark of a fork, or a quarantine. It then becomes "aside-lane-N" in the host's data
+ * directory `dir`. */
+bool quarantine_lane(const char *dir, const char *lane_dir, bool has_replicas, log_line_fn *log);
 /* Counts the quarantines in the data directory `dir`, or only those whose data was not completely
  * encrypted when it was set aside. */
 uint32_t quarantine_count(const char *dir, bool only_plaintext);

@@ -176,8 +176,9 @@ static void fatal(void *ctx, const char *why)
 
 static void lane_removed(void *ctx, const char *why)
 {
+    const struct node *n = LIST_OF(ctx, struct server, security)->node;
     log_line(ctx, LOG_LEVEL_INFO, why);
-    _exit(LANE_EXIT_REMOVED);
+    _exit(!n || node_may_have_last_copy(n) ? LANE_EXIT_REMOVED_WITH_DATA : LANE_EXIT_REMOVED);
 }
 
 /* Re-executes this program with the same arguments. The pid stays the same, so a supervisor sees no

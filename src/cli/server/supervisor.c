@@ -122,11 +122,11 @@ static int remove_entry(const char *path, const struct stat *st, int type, struc
 }
 
 /* The directory is renamed first, so that a crash leaves no partial lane behind. */
-static void delete_lane(struct supervisor *s, unsigned index)
+static void delete_lane(struct supervisor *s, unsigned index, bool has_replicas)
 {
     char dir[PATH_MAX], doomed[PATH_MAX + 16];
     lanes_directory(s->options->data_dir, index, dir);
-    if (quarantine_lane(s->options->data_dir, dir, s->hooks.log)) return;
+    if (quarantine_lane(s->options->data_dir, dir, has_replicas, s->hooks.log)) return;
     snprintf(doomed, sizeof doomed, "%s.removed", dir);
     (void)nftw(doomed, remove_entry, 16, FTW_DEPTH | FTW_PHYS);
     if (rename(dir, doomed) == 0 && sync_directory(s->options->data_dir) &&
@@ -266,9 +266,9 @@ static void on_exit_of(struct supervisor *s, unsigned index, int status)
 {
     struct lane *l = &s->lane[index];
     int code = WIFEXITED(status) ? WEXITSTATUS(status) : -1;
-    bool removed = code == LANE_EXIT_REMOVED;
+    bool removed = code == LANE_EXIT_REMOVED || code == LANE_EXIT_REMOVED_WITH_DATA;
     l->pid = 0;
-    if (removed && index) delete_lane(s, index);
+    if (removed && index) delete_lane(s, index, code == LANE_EXIT_REMOVED_WITH_DATA);
     if (s->stopping) {
         if (status && !removed) s->status = EXIT_FAILED;
     } else if (removed && index >= s->options->cores) {
