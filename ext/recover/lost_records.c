@@ -168,12 +168,14 @@ static bool follows_snapshot(const struct survivor_replica *r, size_t last)
 }
 
 /* The file wal-end follows each flush, so a WAL that reaches it has all flushed entries, except in
- * its damaged parts. The WAL announces each snapshot, and later records it as chosen. */
+ * its damaged parts. The WAL announces each snapshot from cluster version 28 on. At any version, it
+ * later records the snapshot's entries as chosen, but lacks them. */
 static bool reaches_rows(const struct survivor_replica *r, size_t last)
 {
     const struct survivor *s = r->survivor;
     if (!s->scan.wal_id || s->scan.remembered.wal_id != s->scan.wal_id) return false;
     if (r->chosen > r->last_position || !follows_snapshot(r, last)) return false;
+    if (r->count && r->log[last].id.position < r->missing_position) return false;
     if (!s->log_is_damaged) return true;
     return s->scan.has_end && ((r->count && r->log[last].lsn >= s->after_damage_lsn) ||
                                (s->is_alone && !s->unknown_records));

@@ -148,11 +148,18 @@ static bool is_same(struct paxos_id a, struct paxos_id b)
     return a.position == b.position && a.origin == b.origin;
 }
 
-/* Leaves the last record of each position, if it is a DATA entry. */
+/* The log must be sorted. */
+static uint64_t find_missing_position(const struct survivor_replica *r)
+{
+    uint64_t position = r->chosen;
+    for (size_t i = r->count; i-- > 0;) position -= r->log[i].id.position == position;
+    return position;
+}
+
+/* Leaves the last record of each position, if it is a DATA entry. The log must be sorted. */
 static void drop_overwritten(struct survivor_replica *r)
 {
     size_t kept = 0;
-    if (r->count) qsort(r->log, r->count, sizeof *r->log, compare_entries);
     for (size_t i = 0; i < r->count; i++)
         if (r->log[i].is_data &&
             (i + 1 == r->count || r->log[i + 1].id.position != r->log[i].id.position))
@@ -227,6 +234,8 @@ static void chain(struct survivor_replica *r)
     r->last_position = r->record.applied;
     for (size_t i = 0; i < r->count; i++)
         r->last_position = u64_max(r->last_position, r->log[i].id.position);
+    if (r->count) qsort(r->log, r->count, sizeof *r->log, compare_entries);
+    r->missing_position = find_missing_position(r);
     drop_overwritten(r);
     if (r->origin == RECORD_LOST) lost_records_place_base(r);
     while (applied < r->count && r->log[applied].id.position <= r->record.applied) applied++;

@@ -51,6 +51,7 @@ struct survivor_replica {
     uint64_t flushed_ts;        /* the WAL has freed the entries up to here; 0 if it is unknown */
     uint64_t chosen;            /* the highest position that the WAL records as chosen */
     uint64_t last_position;     /* of its base and of any entry in the WAL */
+    uint64_t missing_position;  /* the highest up to `chosen` that the WAL lacks, or 0 */
     struct paxos_id snapshot;   /* the last valid entry of the newest snapshot in the WAL */
     struct paxos_id start, end; /* the entries at those timestamps, if they are known */
     struct paxos_id proposed;   /* its last own proposal in the WAL */

@@ -60,8 +60,8 @@ static uint32_t below(struct bank *b, uint32_t bound)
 
 /* ---- the old cluster ---- */
 
-static struct bank *bank_open(uint64_t seed, uint32_t nodes, uint32_t groups, bool has_backup,
-                              uint64_t wal_bytes)
+static struct bank *bank_open_at(uint8_t version, uint64_t seed, uint32_t nodes, uint32_t groups,
+                                 bool has_backup, uint64_t wal_bytes)
 {
     struct bank *b = mem_zalloc(sizeof *b);
     struct setting_key key;
@@ -75,6 +75,7 @@ static struct bank *bank_open(uint64_t seed, uint32_t nodes, uint32_t groups, bo
         struct node_config *config = &b->c.member[i].config;
         config->backup_store = has_backup ? b->store[i] : NULL;
         config->startup_settings = buf_bytes(&b->settings);
+        config->release_version = version;
         config->wal_segment_bytes = wal_bytes;
         config->wal_quota_bytes = 2 * wal_bytes;
         cluster_start(&b->c, i);
@@ -89,6 +90,12 @@ static struct bank *bank_open(uint64_t seed, uint32_t nodes, uint32_t groups, bo
     for (uint32_t i = 0; i < TELLERS; i++)
         b->teller[i] = (struct teller){client_open(&b->c, i % nodes), -1};
     return b;
+}
+
+static struct bank *bank_open(uint64_t seed, uint32_t nodes, uint32_t groups, bool has_backup,
+                              uint64_t wal_bytes)
+{
+    return bank_open_at(CLUSTER_VERSION, seed, nodes, groups, has_backup, wal_bytes);
 }
 
 static void take_reply(struct bank *b, struct teller *t)
@@ -459,12 +466,12 @@ TEST(nothing_is_proved_if_the_partial_transactions_have_left_the_log)
     assert_true(!o.is_possible && o.limit == RECOVERY_SHORT_LOG);
 }
 
-static void flush_survivor(struct bank *b)
+static void flush_node(struct bank *b, uint32_t node)
 {
-    struct node *n = b->c.member[0].node;
-    world_enter(b->c.w, 0);
+    struct node *n = b->c.member[node].node;
+    world_enter(b->c.w, node);
     for (uint32_t i = 0; i < n->group_count; i++) (void)group_flush(n->group[i]);
-    world_leave(b->c.w, 0);
+    world_leave(b->c.w, node);
     cluster_run(&b->c, 50);
 }
 
@@ -473,7 +480,7 @@ TEST(nothing_is_proved_if_a_partial_transaction_was_flushed, CI)
     uint32_t refusals = 0;
     for (uint64_t seed = 0; seed < 8; seed++) {
         struct bank *b = cut_one_link(seed, 1u << 20);
-        flush_survivor(b);
+        flush_node(b, 0);
         destroy(b, 1);
         refusals += !recover(b).is_possible;
     }
@@ -495,17 +502,18 @@ TEST(the_backup_supplies_only_the_slots_that_a_survivor_cannot_read)
     client_sendf(client_open(&b->c, 0), "DEL r%u", b->count++);
     b->has_deleted = true;
     cluster_run(&b->c, 20);
-    flush_survivor(b);
+    flush_node(b, 0);
     assert_true(engine_mem_corrupt(b->c.member[0].disk, BYTES("\x10"), BYTES("\x20")));
     destroy(b, 1);
     assert_true(b->survivor[0]->unreadable_count > 0);
     assert_int_equal(recover(b).lost, 0);
 }
 
-/* Node 0 misses more than the log keeps, and dies `ms` after it has installed a snapshot. */
-static void lose_record_after_snapshot(uint32_t ms, bool elects)
+/* Node 0 misses more than the log keeps, and dies `ms` after it has installed a snapshot of
+ * group 1. */
+static void lose_record_after_snapshot(uint32_t ms, bool elects, uint8_t version)
 {
-    struct bank *b = bank_open(1, 3, 1, false, 128u << 10);
+    struct bank *b = bank_open_at(version, 1, 3, 2, false, 128u << 10);
     struct shard_record stored;
     struct reader counts;
     SCOPED_BUF key = {}, value = {};
@@ -514,38 +522,41 @@ static void lose_record_after_snapshot(uint32_t ms, bool elects)
     cluster_isolate(&b->c, 0, true);
     cluster_run(&b->c, 3000);
     for (int i = 0; i < 60; i++) {
-        client_sendf(client_open(&b->c, 1), FILL_STRING "filler%d 30000", i);
+        client_sendf(client_open(&b->c, 1), FILL_STRING "{a}%d 30000", i);
         cluster_run(&b->c, 20);
     }
-    const struct group *g = group_find(b->c.member[0].node, 0);
+    for (uint32_t i = 1; elects && i < 3; i++) flush_node(b, i); /* No data follows the snapshot. */
+    const struct group *g = group_find(b->c.member[0].node, 1);
     uint64_t before = paxos_chosen(g->px);
     cluster_isolate(&b->c, 0, false);
     for (int i = 0; g->installed <= before; i++, cluster_run(&b->c, 1)) assert_true(i < 10'000);
     if (elects)
-        client_sendf(client_open(&b->c, 1), "SYNOD GROUP TRANSFER 0 %u",
-                     4 - cluster_leader(&b->c, 0));
+        client_sendf(client_open(&b->c, 1), "SYNOD GROUP TRANSFER 1 %u",
+                     4 - cluster_leader(&b->c, 1));
     cluster_run(&b->c, ms);
     cluster_kill(&b->c, 0);
 
-    keys_applied(&key, 0);
+    keys_applied(&key, 1);
     struct engine *e = engine_mem_open(b->c.member[0].disk);
     assert_int_equal(engine_get(e, buf_bytes(&key), true, &value), ENGINE_FOUND);
-    assert_true(shard_record_decode(0, buf_bytes(&value), &stored, &counts));
+    assert_true(shard_record_decode(1, buf_bytes(&value), &stored, &counts));
     engine_close(e);
     buf_u8(&key, 0);
     assert_true(
         engine_mem_corrupt(b->c.member[0].disk, bytes_of(key.data, key.size - 1), buf_bytes(&key)));
     destroy(b, 1);
-    const struct survivor_replica *r = b->survivor[0]->replica;
+    const struct survivor_replica *r = &b->survivor[0]->replica[1];
     assert_int_equal(r->origin, RECORD_LOST);
+    assert_true(version >= CLUSTER_VERSION_SNAPSHOT || !r->snapshot.position);
     assert_true(r->is_unplaced || r->end.position >= stored.last_valid.position);
     bank_close(b);
 }
 
 TEST(the_log_from_before_a_snapshot_is_not_applied_over_its_rows, CI)
 {
-    for (uint32_t ms = 0; ms < 8; ms += 2) lose_record_after_snapshot(ms, false);
-    lose_record_after_snapshot(1000, true);
+    for (uint32_t ms = 0; ms < 8; ms += 2) lose_record_after_snapshot(ms, false, CLUSTER_VERSION);
+    lose_record_after_snapshot(1000, true, CLUSTER_VERSION);
+    lose_record_after_snapshot(1000, true, CLUSTER_VERSION_MIN);
 }
 
 /* Merges group 2 into group 1 and runs `command`. The store then lacks the flush of that merge. */
