@@ -350,7 +350,9 @@ static bool remove_dropped_member(struct group *g)
         if (!gp || gp->dropped != m->replica || c.count < m - g->config.member)
             c.member[c.count++] = *m;
     }
-    if (c.count == g->config.count || !may_change(g) || !is_safe(g, &c)) return false;
+    if (c.count == g->config.count || !may_change(g)) return false;
+    struct voter_counts left = count_voters(g, &c);
+    if (left.taking_part <= left.all / 2) return false;
     request_config(g, &c);
     return true;
 }
