@@ -63,8 +63,9 @@ static bool is_removed(struct node *n, const struct wire_hello *h, struct refusa
     if (replacement)
         snprintf(why->text, sizeof why->text,
                  "node %u was replaced by node %u, which joined at its address with another data "
-                 "directory; the old data directory is no longer needed",
-                 h->node, replacement);
+                 "directory; keep this one until the state is ok; to use it, stop node %u and "
+                 "start it at that address",
+                 h->node, replacement, replacement);
     else
         snprintf(why->text, sizeof why->text,
                  "node %u was removed from the cluster; its data directory is no longer needed",
