@@ -411,6 +411,18 @@ TEST(a_replaced_disk_with_the_last_copy_of_a_key_stays_a_member_until_the_repair
     }
 }
 
+TEST(a_group_that_shrinks_to_one_replica_first_repairs_the_damage_that_nobody_has_read, CI)
+{
+    struct cluster c;
+    start(&c, 3);
+    for (uint16_t i = 0, slot = 2000; i < 3; i++, slot += 2000) corrupt(&c, i, slot, slot + 200);
+    client_check(client_open(&c, 0), "SYNOD SET replicas 1 FORCE", "+OK\r\n");
+    run(&c, 40000);
+    assert_int_equal(replica_on(&c, cluster_leader(&c, 0))->config.count, 1);
+    assert_int_equal(count_unreadable(&c, 0), 0);
+    cluster_deinit(&c);
+}
+
 static void exceed_wal_quota(struct cluster *c)
 {
     struct client *k = client_open(c, 0);

@@ -8,6 +8,7 @@
 #include "node/core/hosts.h"
 #include "node/groups/forks.h"
 #include "node/groups/groups.h"
+#include "node/groups/scrub.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "paxos/msg.h"
@@ -123,6 +124,20 @@ static bool removes_last_copy(const struct group *g, const struct paxos_config *
             return false;
     }
     return removes;
+}
+
+/* Returns true if `next` leaves only this leader with data, and its files are not verified yet.
+ * Afterwards no other replica could repair a bad block that nobody has read. */
+static bool awaits_scrub(const struct group *g, const struct paxos_config *next)
+{
+    bool removes = false;
+    for (const struct paxos_member *m = g->config.member; m < g->config.member + g->config.count;
+         m++) {
+        if (m->replica == g->replica || node_row(g->node, m->node)->witness) continue;
+        if (paxos_config_member(next, m->node) >= 0) return false;
+        removes |= m->role == PAXOS_VOTER;
+    }
+    return removes && !scrub_verify(g->node);
 }
 
 struct voter_counts {
@@ -377,7 +392,7 @@ static void reconcile_members(struct group *g)
     struct paxos_config next = next_config(g, &ready);
     keep_hosts(g, &next);
     if (!ready || !is_safe(g, &next) || !keep_zones(g, &next) || removes_sender(g, &next) ||
-        removes_last_copy(g, &next))
+        removes_last_copy(g, &next) || awaits_scrub(g, &next))
         return;
     if (!same_members(&next, &g->config))
         request_config(g, &next);

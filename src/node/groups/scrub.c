@@ -23,13 +23,15 @@
 #define CHECK_EVERY   (100 * MS)
 #define RESTART_DELAY (2000 * MS)  /* at most; nodes should not restart at the same time */
 #define RESTART_WAIT  (10000 * MS) /* for absent voters, without which a restart stops a group */
+constexpr uint64_t FAST_SCAN_VALID_NS = 3'600'000 * MS;
 
 struct scrub {
     struct node *node;
     struct io_work work;
     bool busy, urgent;
     bool has_unlocated_damage;
-    uint64_t at; /* of the next scan */
+    uint64_t at;             /* of the next scan */
+    uint64_t verified_until; /* by the last fast scan of all files */
     enum { INTACT, SALVAGING, SALVAGED } state;
     struct range_set unreadable; /* the result of the last complete salvage */
     uint64_t salvage_at, salvage_pause, logged_at;
@@ -72,6 +74,16 @@ void node_scrub(struct node *n)
     s->urgent = true;
     s->at = n->now;
     if (!s->busy) s->cursor = 0;
+}
+
+bool scrub_verify(struct node *n)
+{
+    const struct scrub *s = n->storage.scrub;
+    if (!n->config.engine->ops->scrub) return true;
+    if (n->now < s->verified_until) return s->state != SALVAGING;
+    node_scrub(n);
+    node_schedule_tick(n, n->now);
+    return false;
 }
 
 void scrub_salvage_again(struct node *n)
@@ -124,10 +136,12 @@ static void scan_done(void *ctx)
         s->state = SALVAGING;
         s->salvage_at = n->now;
     }
-    if (s->urgent && s->rate != RATE_URGENT)
+    if (s->urgent && s->rate != RATE_URGENT) {
         s->cursor = 0; /* a read has failed during this scan */
-    else if (!s->cursor)
+    } else if (!s->cursor && s->urgent) {
         s->urgent = false;
+        s->verified_until = n->now + FAST_SCAN_VALID_NS;
+    }
     uint64_t total_bytes = n->config.engine->ops->disk_bytes(n->config.engine), pause = PAUSE_MAX;
     if (s->cursor && total_bytes > s->size)
         pause = PASS_DURATION / (total_bytes / (s->size + 1) + 1);

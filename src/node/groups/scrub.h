@@ -11,6 +11,9 @@ struct node;
 /* Returns true if the node has started with a file that was known to be damaged, and has not found
  * the unreadable keys again yet. They may belong to any of its replicas. */
 bool scrub_has_unlocated_damage(const struct node *n);
+/* Returns true if the node has read all its files within the last hour, and its replicas know of
+ * any damage. Otherwise starts that scan. */
+[[nodiscard]] bool scrub_verify(struct node *n);
 /* Locates the unreadable keys again at once, or shortly after a salvage that is running. Call it
  * when some of them may have been deleted. */
 void scrub_salvage_again(struct node *n);
