@@ -2,7 +2,7 @@
 #include "cluster.h"
 #include "base/prng.h"
 #include "node/core/core.h"
-#include "node/frontend/users_file.h"
+#include "redis/acl/password.h"
 #include "redis/acl/file_history.h"
 
 #include <stdio.h>
@@ -114,7 +114,7 @@ static void expect_user(const char *name, const char *rules)
     SCOPED_BUF line = {}, hashed = {}, wanted = {};
     struct users *model = users_decode(BYTES(""));
     if (rules) buf_printf(&line, "user %s %s", name, rules);
-    users_file_hash_passwords(buf_bytes(&line), &hashed);
+    password_hash_file(buf_bytes(&line), &hashed);
     assert_true(users_load(model, buf_bytes(&hashed), &wanted));
     if (rules) user_describe(users_find(model, bytes_str(name)), &wanted);
     users_release(model);

@@ -4,6 +4,7 @@
 #include "node/cluster/access_control.h"
 #include "ring/certificates.h"
 #include "node/frontend/users_file.h"
+#include "redis/acl/password.h"
 #include "crypto/keyring.h"
 #include "base/io_psk.h"
 #include "base/mem.h"
@@ -352,7 +353,7 @@ static int check_users(struct security *g)
     if (result)
         return cli_fail("cannot load --aclfile %s: %s", g->options->users_file,
                         input_error(result));
-    users_file_hash_passwords(buf_bytes(&file), &text);
+    password_hash_file(buf_bytes(&file), &text);
     return users_file_parse(buf_bytes(&text), &row, error, sizeof error) ? EXIT_DONE
                                                                          : cli_fail("%s", error);
 }

@@ -2,7 +2,7 @@
 #include "node/cluster/cluster.h"
 #include "node/core/hosts.h"
 #include "node/core/settings.h"
-#include "node/frontend/users_file.h"
+#include "redis/acl/password.h"
 #include "node/router/router.h"
 #include "base/array.h"
 #include "base/hash.h"
@@ -372,7 +372,7 @@ static bool read_file(struct node *n)
     struct file_edits *e = n->access.edits;
     SCOPED_BUF file = {}, text = {}, row = {};
     if (n->config.callbacks.users_file(n->config.callbacks.ctx, false, &file)) return false;
-    users_file_hash_passwords(buf_bytes(&file), &text);
+    password_hash_file(buf_bytes(&file), &text);
     if (bytes_equal(buf_bytes(&text), buf_bytes(&e->file_text))) return false;
     load_onto(BYTES(""), buf_bytes(&text), &row);
     if (row.size) replace(&e->file_text, buf_bytes(&text));

@@ -1,7 +1,7 @@
 /* The ACL command. Passwords are hashed here, so a plain-text password never leaves the client's
  * node. */
 #include "node/frontend/server_commands.h"
-#include "node/frontend/users_file.h"
+#include "redis/acl/password.h"
 #include "node/core/settings.h"
 #include "redis/command/unsupported.h"
 #include "base/array.h"
@@ -19,19 +19,6 @@ static int shown_size(struct bytes word)
 }
 
 /* ---- changing users ---- */
-
-static bool is_password(struct bytes rule)
-{
-    return bytes_starts_with(rule, ">") || bytes_starts_with(rule, "<");
-}
-
-static void put_rule(struct bytes rule, struct buf *out)
-{
-    buf_u8(out, ' ');
-    if (!is_password(rule)) return buf_append_bytes(out, rule);
-    buf_u8(out, rule.data[0] == '>' ? '#' : '!');
-    auth_hash(bytes_of(rule.data + 1, rule.size - 1), out);
-}
 
 struct bytes acl_first_row(const struct node *n)
 {
@@ -54,7 +41,7 @@ static void change_users(struct local_context *l, const char *operation, const s
  * so a pattern that contains a space would otherwise become two rules. */
 static bool is_single_rule(struct bytes rule)
 {
-    for (size_t i = 0; i < rule.size && !is_password(rule); i++)
+    for (size_t i = 0; i < rule.size && !password_is_in_rule(rule); i++)
         if (rule.data[i] <= ' ' && (rule.data[0] != '(' || rule.data[i - 1] == ')')) return false;
     return true;
 }
@@ -63,12 +50,12 @@ static void setuser(struct local_context *l)
 {
     SCOPED_BUF rules = {0};
     uint32_t i = 3;
-    if (is_password(l->a->v[2]))
+    if (password_is_in_rule(l->a->v[2]))
         return reply_error(
             l->out,
             "ERR ACL SETUSER needs the user name as its first argument, before any password rule");
     while (i < l->a->count && rules.size <= USER_TEXT_MAX && is_single_rule(l->a->v[i]))
-        put_rule(l->a->v[i++], &rules);
+        password_hash_rule(l->a->v[i++], &rules);
     if (i < l->a->count && rules.size <= USER_TEXT_MAX)
         reply_errorf(l->out,
                      "ERR Error in ACL SETUSER modifier number %u: Syntax error: a rule must not "
@@ -81,7 +68,7 @@ static void setuser(struct local_context *l)
 void acl_put_password_rules(struct bytes password, struct buf *rules)
 {
     buf_append_bytes(rules, password.size ? BYTES("resetpass #") : BYTES("nopass"));
-    if (password.size) auth_hash(password, rules);
+    if (password.size) password_hash(password, rules);
 }
 
 static void deluser(struct local_context *l)
@@ -113,20 +100,11 @@ static void warn_of_unknown_rules(struct node *n, struct bytes text)
     }
 }
 
-void users_file_hash_passwords(struct bytes file, struct buf *text)
-{
-    const uint8_t *at = file.data;
-    for (struct bytes rest = file, word; user_next_word(&rest, &word); at = rest.data) {
-        buf_append(text, at, (size_t)(word.data - at));
-        put_rule(word, text);
-    }
-}
-
 int acl_read_file(struct node *n, struct buf *text)
 {
     SCOPED_BUF file = {0};
     int result = n->config.callbacks.users_file(n->config.callbacks.ctx, false, &file);
-    users_file_hash_passwords(buf_bytes(&file), text);
+    password_hash_file(buf_bytes(&file), text);
     warn_of_unknown_rules(n, buf_bytes(text));
     return result;
 }

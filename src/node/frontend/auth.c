@@ -3,6 +3,7 @@
 #include "node/frontend/login.h"
 #include "node/frontend/observer.h"
 #include "node/frontend/users_file.h"
+#include "redis/acl/password.h"
 #include "node/frontend/reserved.h"
 #include "base/array.h"
 #include "base/hash.h"
@@ -14,7 +15,6 @@
 #include "node/cluster/file_edits.h"
 
 #include <openssl/crypto.h>
-#include <openssl/sha.h>
 #include <stdio.h>
 
 #define FAILED_AUTH_COST_NS  (100 * MS) /* charged per wrong password, by address and user name */
@@ -26,13 +26,6 @@
 #define ERR_NO_PASSWORD                                                                            \
     "ERR AUTH <password> called without any password configured for the default user. Are you "    \
     "sure your configuration is correct?"
-
-void auth_hash(struct bytes password, struct buf *out)
-{
-    uint8_t sum[SHA256_DIGEST_LENGTH];
-    (void)SHA256(password.data, password.size, sum);
-    for (size_t i = 0; i < sizeof sum; i++) buf_printf(out, "%02x", sum[i]);
-}
 
 static struct user *default_user(const struct node *n)
 {
@@ -99,7 +92,7 @@ static bool has_password(const struct user *u, struct bytes password)
 {
     SCOPED_BUF hash = {0};
     bool has = u->nopass;
-    auth_hash(password, &hash);
+    password_hash(password, &hash);
     for (size_t at = 0; at < u->hashes.size; at += USER_HASH_SIZE)
         has |= CRYPTO_memcmp(u->hashes.data + at, hash.data, USER_HASH_SIZE) == 0;
     return has;
@@ -120,8 +113,8 @@ struct user *auth_identify(struct node *n, const struct io_conn *conn, struct by
     const char *port = strrchr(conn->peer, ':');
     if (!u) u = &a->users->unknown_user;
     if (u == &a->rescue_user && !u->hashes.size && n->config.rescue_password)
-        auth_hash(bytes_str(n->config.rescue_password),
-                  &u->hashes); /* hashed lazily, because hashing initializes OpenSSL */
+        password_hash(bytes_str(n->config.rescue_password),
+                      &u->hashes); /* hashed lazily, because hashing initializes OpenSSL */
 
     struct bytes host = bytes_of(conn->peer, port ? (size_t)(port - conn->peer) : 0);
     uint64_t from = hash64(host, n->identity.disk);
@@ -456,7 +449,7 @@ static void add_password(struct buf *rules, struct bytes password)
 {
     if (!password.size) return;
     buf_printf(rules, " #");
-    auth_hash(password, rules);
+    password_hash(password, rules);
 }
 
 bool auth_init(struct node *n, char *error, size_t error_size)

@@ -71,8 +71,6 @@ void auth_apply_users(struct node *n, struct bytes row);
 /* Closes the connections whose unfinished commands use a right or a function that has changed since
  * they arrived. Call it when contact with a peer has been restored. */
 void auth_recheck_commands(struct node *n);
-/* Appends the SHA-256 hash of the password as USER_HASH_SIZE hexadecimal digits. */
-void auth_hash(struct bytes password, struct buf *out);
 /* Sets the user of a new connection, or after RESET: the user that its TLS client certificate
  * names, or otherwise `default`. */
 void auth_begin(struct client *c);
