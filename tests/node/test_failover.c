@@ -839,7 +839,8 @@ TEST(a_failure_behind_a_write_of_its_pipeline_gets_an_error_and_no_close)
         uint32_t lost = cluster_leader(&c, 0);
         assert_int_equal(cluster_leader(&c, 1), !lost);
         struct client *whole = client_open(&c, !lost), *parts = client_open(&c, !lost),
-                      *alone = client_open(&c, !lost), *worker = client_open(&c, !lost);
+                      *alone = client_open(&c, !lost), *worker = client_open(&c, !lost),
+                      *large = client_open(&c, !lost);
         client_check(alone, "INCR {a}alone\r\nPING", ":1\r\n+PONG\r\n");
         cluster_kill(&c, lost);
         cluster_run(&c, 3000);
@@ -849,11 +850,16 @@ TEST(a_failure_behind_a_write_of_its_pipeline_gets_an_error_and_no_close)
         client_sendf(parts, "%s\r\nPING", failing[i][0]);
         client_check(worker, "INCR {a}worker\r\nPING", ":1\r\n+PONG\r\n");
         client_sendf(worker, "%s", failing[i][0]);
+        SCOPED_BUF part = {}; /* as redis-py divides a pipeline */
+        buf_printf(&part, "RPUSH {a}large %06000d\r\n", 0);
+        client_send(large, buf_bytes(&part));
+        client_expect(large, ":1\r\n");
+        client_sendf(large, "%s", failing[i][0]);
         cluster_run(&c, 13000);
         assert_null(alone->conn);
         assert_null(worker->conn);
         client_expect(whole, ":1\r\n");
-        struct client *both[] = {whole, parts};
+        struct client *both[] = {whole, parts, large};
         for (size_t j = 0; j < COUNT_OF(both); j++) {
             assert_non_null(both[j]->conn);
             client_expect(both[j], failing[i][1]);

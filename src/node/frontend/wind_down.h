@@ -13,6 +13,8 @@
 
 /* Input that pauses this long has ended. */
 constexpr uint64_t WIND_DOWN_QUIET_NS = 200 * MS;
+/* Libraries divide a pipeline only beside this much input. redis-py does so at 6,000 bytes. */
+constexpr uint64_t WIND_DOWN_PART_BYTES_MIN = 4096;
 
 static inline bool wind_down_input_has_paused(const struct client *c)
 {
@@ -22,10 +24,14 @@ static inline bool wind_down_input_has_paused(const struct client *c)
  * which the node has answered everything. */
 static inline void wind_down_on_input(struct client *c, size_t size)
 {
-    bool is_idle = !c->replies.count && c->in_bytes == c->input.seen_end;
-    c->input.is_first |= is_idle;
-    if (is_idle && (!c->input.pipelines || wind_down_input_has_paused(c)))
-        c->input.first_write_end = 0;
+    if (size && !c->replies.count && c->in_bytes == c->input.seen_end) {
+        bool has_paused = wind_down_input_has_paused(c);
+        bool is_part = !has_paused &&
+                       u64_max(size, c->in_bytes - c->input.part_start) >= WIND_DOWN_PART_BYTES_MIN;
+        if (has_paused || !(is_part || c->input.pipelines)) c->input.first_write_end = 0;
+        c->input.is_first = !is_part;
+        c->input.part_start = c->in_bytes;
+    }
     if (c->in_bytes + size > c->input.seen_end) c->input.arrived_at = c->node->now;
     c->input.seen_end = c->in_bytes + size;
 }

@@ -237,9 +237,10 @@ struct client {
         uint64_t arrived_at; /* when it was reached */
         /* Follows the number of the first command in its current pipeline that may write; or 0. */
         uint64_t first_write_end;
-        bool pipelines;  /* more input has once followed a command that may write */
-        bool winds_down; /* because the node stops */
-        bool is_first;   /* the next command or transaction has found the connection idle */
+        uint64_t part_start; /* `in_bytes` when input last found the connection idle */
+        bool pipelines;      /* more input has once followed a command that may write */
+        bool winds_down;     /* because the node stops */
+        bool is_first;       /* the next command or transaction has found the connection idle */
     } input;
 };
 
