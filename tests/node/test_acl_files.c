@@ -243,6 +243,16 @@ TEST(a_rolling_edit_undoes_no_command_between_the_restarts)
     cluster_deinit(&c);
 }
 
+TEST(a_rolling_edit_restores_no_password_that_a_command_has_replaced_by_nopass)
+{
+    start(false, "user bob on nopass");
+    write_file(0, "user bob on >leaked"), restart(0);
+    call(0, "ACL SETUSER bob nopass");
+    write_file(1, "user bob on >leaked"), restart(1);
+    expect_user("bob", "on nopass");
+    cluster_deinit(&c);
+}
+
 TEST(an_edit_of_unknown_age_narrows_but_does_not_widen_what_a_command_has_changed)
 {
     start(false, "user bob off >p1\nuser eve on >p1\nuser ann on >p1");

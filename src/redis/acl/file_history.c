@@ -365,8 +365,11 @@ static void keep_passwords(const struct edit *e, struct user *to)
             add_password(to, password);
     }
     if (can_log_in(to) || !can_log_in(e->user) || !can_log_in(e->after)) return;
-    /* A refused edit must not lock the user out. Any password is safer than `nopass`. */
-    const struct user *kept = e->user->nopass ? e->after : e->user;
+    /* A refused edit must not lock the user out. Its password is safer than `nopass`, unless the
+     * cluster has had that edit already. For `default`, `nopass` may stand for `requirepass`. */
+    bool is_stale = is_superseded(e, e->after, PART_PASSWORDS) ||
+                    may_follow_edit(e, PART_PASSWORDS, EVENT_FILE_GAVE);
+    const struct user *kept = e->user->nopass && !is_stale ? e->after : e->user;
     for (size_t i = 0; i < password_count(kept); i++) add_password(to, password_at(kept, i));
 }
 
