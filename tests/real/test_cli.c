@@ -531,6 +531,15 @@ TEST(a_learner_without_a_leader_is_not_catching_up)
     free(text);
 }
 
+TEST(a_learner_that_lacks_keys_is_not_about_to_vote)
+{
+    char *text = printed_status(
+        CLUSTER "'nodes':[],'groups':[{'id':3,'slots':[],'leader':1,'chosen':57,'target':[5],"
+                "'replicas':[{'node':5,'role':'learner','applied':57,'lag':0,'rebuild':'x'}]}]}");
+    assert_non_null(strstr(text, "5  waiting, because the new replica lacks some keys\n"));
+    free(text);
+}
+
 TEST(a_move_shows_its_source_target_and_progress)
 {
     char *text = printed_status(

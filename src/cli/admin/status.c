@@ -215,7 +215,9 @@ static void print_incoming_replica(FILE *out, const json_t *g, const json_t *r)
     } else if (!status_number(g, "leader")) {
         fprintf(out, "  waiting, because the group has no leader");
     } else if (status_is(r, "role", "learner")) {
-        if (status_number(r, "lag") > 0)
+        if (json_object_get(r, "rebuild"))
+            fprintf(out, "  waiting, because the new replica lacks some keys");
+        else if (status_number(r, "lag") > 0)
             fprintf(out, "  catching up, %lld log entries behind", status_number(r, "lag"));
         else
             fprintf(out, "  caught up, about to become a voter");
