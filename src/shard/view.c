@@ -99,7 +99,7 @@ void view_begin(struct view *v, const struct view_source *source, int64_t now_ms
     v->source = *source;
     v->now_ms = now_ms;
     v->wall_ms = 0;
-    v->may_lag = false;
+    v->may_lag = v->wall_may_lag = false;
     v->relative_ends = NULL;
     v->lifetime = (struct view_lifetime){.until_ms = INT64_MAX};
     v->keys = 0;

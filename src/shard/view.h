@@ -313,6 +313,7 @@ struct view {
     /* now_ms may be far behind the time of day, because the node doubts wall_ms, or because the
      * group's time stands still until a database snapshot is proposed. */
     bool may_lag;
+    bool wall_may_lag; /* Recent measurements of other clocks do not confirm wall_ms. */
     struct relative_ends *relative_ends; /* NULL after view_begin, and once the clock is set. */
     struct view_lifetime lifetime;
     uint8_t db; /* The selected Redis database (redis/command/database.h); 0 after view_begin. */

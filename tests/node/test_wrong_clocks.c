@@ -465,3 +465,26 @@ TEST(a_returning_node_whose_clocks_have_gained_expires_nothing)
         cluster_deinit(&c);
     }
 }
+
+/* To a node whose clock has stood still for 10 s, the group's time is that far ahead. */
+TEST(a_clock_that_is_not_confirmed_lets_no_token_outlive_its_record)
+{
+    struct cluster c;
+    SCOPED_BUF reply = {};
+    cluster_init(&c, 3, 1, 3);
+    cluster_run(&c, 3000);
+    uint32_t leader = cluster_leader(&c, 0);
+    struct client *k = client_open(&c, leader);
+    long long deadline_ms = true_ms(&c) + 5000;
+    client_sendf(k, "IDEMPOTENT first PXAT %lld INCR n", deadline_ms);
+    client_expect(k, ":1\r\n");
+    cluster_advance_group_time(&c, 0, 10000);
+    client_sendf(k, "IDEMPOTENT second PXAT %lld INCR n", deadline_ms);
+    client_expect(k, ":2\r\n");
+    c.member[leader].node->clock.is_current = false;
+    client_sendf(k, "IDEMPOTENT first PXAT %lld INCR n", deadline_ms);
+    assert_true(
+        bytes_starts_with(client_reply(k, &reply), "-ERR the idempotency token has expired"));
+    client_check(k, "GET n", "$1\r\n2\r\n");
+    cluster_deinit(&c);
+}

@@ -14,6 +14,7 @@ static inline void node_prepare_view(const struct node *n, uint32_t user_id, str
     v->user = users_by_request_id(n->access.users, user_id);
     if (!v->wall_ms) v->wall_ms = n->wall_ms;
     v->may_lag |= node_doubts_clock(n);
+    v->wall_may_lag = !n->clock.is_current && node_has_peers(n);
     v->relative_ends = n->replicas.relative_ends;
     v->cluster_version = node_cluster_version(n);
     v->group_effects_max = n->replicas.effects_max;
