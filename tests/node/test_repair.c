@@ -423,6 +423,26 @@ TEST(a_group_that_shrinks_to_one_replica_first_repairs_the_damage_that_nobody_ha
     cluster_deinit(&c);
 }
 
+TEST(an_absent_learner_with_the_last_copy_of_a_key_stays_a_member_and_supplies_it, CI)
+{
+    struct cluster c;
+    start(&c, 1);
+    node_limit_snapshots(c.member[0].node, DATA_BYTES / 4);
+    cluster_join(&c, 1, 0);
+    c.member[1].node->config.snapshot_chunk = c.member[1].config.snapshot_chunk = 4000;
+    client_check(client_open(&c, 0), "SYNOD SET replicas 2 FORCE", "+OK\r\n");
+    AWAIT(&c, c.member[0].node->stats.catch_up_snapshot_bytes > DATA_BYTES * 2 / 3);
+    cluster_kill(&c, 1);
+    corrupt(&c, 0, 1000, 1200), scrub(&c, 0);
+    client_check(client_open(&c, 0), "SYNOD SET dead-node-timeout-ms 5000", "+OK\r\n");
+    run(&c, 20000);
+    assert_true(group_replica_on(replica_on(&c, 0), 2));
+    cluster_start(&c, 1);
+    AWAIT(&c, is_healthy_voter(&c, 0));
+    assert_int_equal(count_unreadable(&c, 0), 0);
+    cluster_deinit(&c);
+}
+
 static void exceed_wal_quota(struct cluster *c)
 {
     struct client *k = client_open(c, 0);

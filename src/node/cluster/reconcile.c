@@ -109,6 +109,14 @@ static bool has_all_data(const struct group *g, const struct paxos_member *m, bo
     return false;
 }
 
+/* A learner has rows from its first chunk on, before it can report them. */
+static bool may_have_other_rows(const struct group *g, const struct paxos_member *m)
+{
+    return node_is_member(g->node, m->node) &&
+           (m->role == PAXOS_VOTER || !group_member_is_reachable(g, m->node) ||
+            !has_all_data(g, m, true) || has_all_data(g, m, false));
+}
+
 /* INV-REPAIR-2: a data replica is removed only if a reachable one remains that has all data, or if
  * its node was removed. It may have the last copy of keys that the others cannot read. That holds
  * for a replaced node too, because its disk may return. */
@@ -119,7 +127,7 @@ static bool removes_last_copy(const struct group *g, const struct paxos_config *
          m++) {
         if (node_row(g->node, m->node)->witness) continue;
         if (paxos_config_member(next, m->node) < 0)
-            removes |= m->role == PAXOS_VOTER && node_is_member(g->node, m->node);
+            removes |= may_have_other_rows(g, m);
         else if (takes_part(g, m) && has_all_data(g, m, false))
             return false;
     }
@@ -348,7 +356,7 @@ static bool drop_learners(struct group *g)
     for (int i = 0; i < g->config.count; i++)
         if (g->config.member[i].role != PAXOS_LEARNER) c.member[c.count++] = g->config.member[i];
     if (c.count == g->config.count) return false;
-    if (may_change(g)) request_config(g, &c);
+    if (may_change(g) && !removes_last_copy(g, &c)) request_config(g, &c);
     group_schedule_tick(g, g->reconcile.next_at);
     return true;
 }
