@@ -77,6 +77,7 @@ struct engine_rocks {
     } salvage;
     _Atomic uint64_t suspect; /* The number of an SST in which a read has failed, or 0. */
     _Atomic uint64_t damage_changes;
+    uint64_t scrub_end;   /* The newest SST at the start of the present pass of the scrub, or 0. */
     pthread_mutex_t lock; /* Protects the fields below. */
     uint64_t file_number, ingests, misses, errors, scrubbed;
     uint64_t key_bytes; /* The uncompressed size of all stored keys (rocks_store_measure). */

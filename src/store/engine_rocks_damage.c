@@ -136,13 +136,18 @@ static void bypass_publish(struct engine_rocks *r, struct bypass *take_bypass)
 
 /* ---- scrubbing and repair ---- */
 
+static uint64_t file_number_at(const rocksdb_livefiles_t *files, int index)
+{
+    const char *slash = strrchr(rocksdb_livefiles_name(files, index), '/');
+    return slash ? strtoull(slash + 1, NULL, 10) : 0;
+}
+
 /* Returns the index of the file with the lowest number >= `from`, or -1 if there is none. */
 static int file_next(const rocksdb_livefiles_t *files, uint64_t from, uint64_t *number)
 {
     int best = -1;
     for (int i = 0; i < rocksdb_livefiles_count(files); i++) {
-        const char *slash = strrchr(rocksdb_livefiles_name(files, i), '/');
-        uint64_t n = slash ? strtoull(slash + 1, NULL, 10) : 0;
+        uint64_t n = file_number_at(files, i);
         if (n >= from && (best < 0 || n < *number)) {
             best = i;
             *number = n;
@@ -263,13 +268,26 @@ static uint64_t file_verify(struct engine_rocks *r, uint64_t *number, uint64_t r
     return size;
 }
 
+static uint64_t newest_file(struct engine_rocks *r)
+{
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(r->db);
+    uint64_t newest = 0;
+    for (int i = 0; i < rocksdb_livefiles_count(files); i++)
+        newest = u64_max(newest, file_number_at(files, i));
+    rocksdb_livefiles_destroy(files);
+    return newest;
+}
+
+/* A pass omits the files that are written meanwhile, because it would otherwise never return to
+ * the old ones on a busy node. */
 uint64_t rocks_scrub(struct engine *e, uint64_t *cursor, uint64_t rate,
                      struct engine_damage *damage)
 {
     struct engine_rocks *r = rocks_of(e);
     uint64_t suspect = r->suspect, number = suspect ? suspect : *cursor;
+    if (!*cursor) r->scrub_end = newest_file(r);
     uint64_t size = file_verify(r, &number, rate, damage);
-    *cursor = suspect ? u64_max(*cursor, 1) : number ? number + 1 : 0;
+    *cursor = suspect ? u64_max(*cursor, 1) : number && number <= r->scrub_end ? number + 1 : 0;
     (void)atomic_compare_exchange_strong(&r->suspect, &suspect, 0);
     pthread_mutex_lock(&r->lock);
     r->scrubbed += number != 0;

@@ -3,6 +3,7 @@
 #include "cluster.h"
 #include "node/groups/groups.h"
 #include "node/groups/repair.h"
+#include "node/groups/scrub.h"
 #include "shard/key_layout.h"
 #include "store/cache.h"
 
@@ -440,6 +441,21 @@ TEST(an_absent_learner_with_the_last_copy_of_a_key_stays_a_member_and_supplies_i
     cluster_start(&c, 1);
     AWAIT(&c, is_healthy_voter(&c, 0));
     assert_int_equal(count_unreadable(&c, 0), 0);
+    cluster_deinit(&c);
+}
+
+TEST(the_move_of_an_only_replica_waits_for_no_scan_of_the_whole_node)
+{
+    struct cluster c;
+    start(&c, 1);
+    client_check(client_open(&c, 0), "SYNOD SET replicas 1 FORCE", "+OK\r\n");
+    cluster_join(&c, 1, 0);
+    run(&c, 3000);
+    client_check(client_open(&c, 0), "SYNOD GROUP MOVE 0 1 2", "+OK\r\n");
+    AWAIT(&c, replica_on(&c, 1)->px && !group_replica_on(replica_on(&c, 1), 1));
+    world_enter(c.w, 1);
+    assert_false(scrub_verify(c.member[1].node));
+    world_leave(c.w, 1);
     cluster_deinit(&c);
 }
 

@@ -300,6 +300,22 @@ static unsigned scrub_all(struct engine *e, struct engine_damage *damage)
     return found;
 }
 
+TEST(a_pass_of_the_scrub_ends_although_new_files_keep_arriving)
+{
+    char dir[64];
+    make_dir(dir);
+    struct engine *e = must_open(dir);
+    uint64_t place = 0;
+    unsigned steps = 0;
+    do {
+        assert_int_equal(ingest(e, 100 * steps, 100, 100), 0);
+        (void)e->ops->scrub(e, &place, 0, &(struct engine_damage){});
+        assert_true(++steps < 20);
+    } while (place);
+    engine_close(e);
+    world_remove_dir(dir);
+}
+
 /* The next open removes the damaged file, which loses about one block. System keys survive, with
  * the updates from the repair. A second open repairs nothing. */
 TEST(repair_removes_an_unreadable_file)

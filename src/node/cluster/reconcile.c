@@ -135,7 +135,8 @@ static bool removes_last_copy(const struct group *g, const struct paxos_config *
 }
 
 /* Returns true if `next` leaves only this leader with data, and its files are not verified yet.
- * Afterwards no other replica could repair a bad block that nobody has read. */
+ * Afterwards no other replica could repair a bad block that nobody has read. The files of a move
+ * were read back when they were ingested. */
 static bool awaits_scrub(const struct group *g, const struct paxos_config *next)
 {
     bool removes = false;
@@ -145,7 +146,9 @@ static bool awaits_scrub(const struct group *g, const struct paxos_config *next)
         if (paxos_config_member(next, m->node) >= 0) return false;
         removes |= m->role == PAXOS_VOTER;
     }
-    return removes && !scrub_verify(g->node);
+    uint64_t installed_at = g->transfer.installed_at;
+    bool is_fresh = installed_at && g->node->now < installed_at + SCRUB_VALID_NS;
+    return removes && !is_fresh && !scrub_verify(g->node);
 }
 
 struct voter_counts {

@@ -561,6 +561,7 @@ static void install_complete(struct installing *i)
         return;
     }
     group_installed(g, &config);
+    g->transfer.installed_at = n->now;
     n->stats.snapshots_received++;
     group_log(n, g->id, GROUP_EVENT_TRANSFER,
               "installed %sthe snapshot of position %" PRIu64 " from node %u: %" PRIu64

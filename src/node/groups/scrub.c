@@ -23,7 +23,6 @@
 #define CHECK_EVERY   (100 * MS)
 #define RESTART_DELAY (2000 * MS)  /* at most; nodes should not restart at the same time */
 #define RESTART_WAIT  (10000 * MS) /* for absent voters, without which a restart stops a group */
-constexpr uint64_t FAST_SCAN_VALID_NS = 3'600'000 * MS;
 
 struct scrub {
     struct node *node;
@@ -81,6 +80,9 @@ bool scrub_verify(struct node *n)
     const struct scrub *s = n->storage.scrub;
     if (!n->config.engine->ops->scrub) return true;
     if (n->now < s->verified_until) return s->state != SALVAGING;
+    if (!s->urgent)
+        node_log(n, LOG_LEVEL_INFO,
+                 "verifying all data files before a group gives up its last other replica");
     node_scrub(n);
     node_schedule_tick(n, n->now);
     return false;
@@ -140,7 +142,7 @@ static void scan_done(void *ctx)
         s->cursor = 0; /* a read has failed during this scan */
     } else if (!s->cursor && s->urgent) {
         s->urgent = false;
-        s->verified_until = n->now + FAST_SCAN_VALID_NS;
+        s->verified_until = n->now + SCRUB_VALID_NS;
     }
     uint64_t total_bytes = n->config.engine->ops->disk_bytes(n->config.engine), pause = PAUSE_MAX;
     if (s->cursor && total_bytes > s->size)

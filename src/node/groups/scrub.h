@@ -4,9 +4,12 @@
 #ifndef SYNOD_NODE_GROUPS_SCRUB_H
 #define SYNOD_NODE_GROUPS_SCRUB_H
 
-#include <stdbool.h>
+#include <stdint.h>
 
 struct node;
+
+/* Files count as intact for an hour after they were read. */
+constexpr uint64_t SCRUB_VALID_NS = 3'600'000'000'000;
 
 /* Returns true if the node has started with a file that was known to be damaged, and has not found
  * the unreadable keys again yet. They may belong to any of its replicas. */
