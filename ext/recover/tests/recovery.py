@@ -315,7 +315,9 @@ def a_salvage_names_the_damaged_slots_that_come_from_a_backup_which_the_log_does
     flip_a_bit(rows, os.path.getsize(rows) // 3)
     flip_a_bit(*next((path, at) for path in pathlib.Path(n.dir).glob("log-*") if (at := path.read_bytes().find(b"gap:50")) > 0))
     c.target = ["--backup-target", f"{env.dir}/stale"]
-    expect("the writes after the backup to the damaged slots" in (plan := recover(n, "--salvage")), plan)
+    plan = recover(n, "--salvage")
+    from_backup = re.search(r"^  (\d+)-\d+ +\S+ +the backup$", plan, re.MULTILINE)
+    expect(from_backup and f"may have writes that this plan lacks, first in slot {from_backup[1]}." in plan, plan)
 
 
 @scenario(limit=180, backends=EPOLL, real_timers=True)
