@@ -454,8 +454,28 @@ TEST(the_move_of_an_only_replica_waits_for_no_scan_of_the_whole_node)
     client_check(client_open(&c, 0), "SYNOD GROUP MOVE 0 1 2", "+OK\r\n");
     AWAIT(&c, replica_on(&c, 1)->px && !group_replica_on(replica_on(&c, 1), 1));
     world_enter(c.w, 1);
-    assert_false(scrub_verify(c.member[1].node));
+    assert_false(scrub_verify(c.member[1].node, 0));
     world_leave(c.w, 1);
+    cluster_deinit(&c);
+}
+
+TEST(a_snapshot_does_not_vouch_for_the_files_of_an_absorbed_group, CI)
+{
+    struct cluster c;
+    start(&c, 3);
+    struct client *k = client_open(&c, 0);
+    client_check(k, "SYNOD GROUP SPLIT 0 1", ":1\r\n"), run(&c, 3000);
+    client_check(k, "SYNOD GROUP SPLIT 1 8000", ":2\r\n"), run(&c, 3000);
+    for (uint32_t i = 0; i < 3; i++)
+        for (uint32_t id = 0; id < 2; id++)
+            group_of(c.member[i].node, id)->transfer.installed_at = c.member[i].node->now;
+    client_check(k, "SYNOD GROUP MERGE 1", ":2\r\n"), run(&c, 5000);
+    assert_int_equal(group_of(c.member[0].node, 1)->slot_hi, SLOT_COUNT);
+    for (uint16_t i = 0, slot = 10000; i < 3; i++, slot += 2000) corrupt(&c, i, slot, slot + 200);
+    client_check(k, "SYNOD SET replicas 1 FORCE", "+OK\r\n");
+    run(&c, 40000);
+    assert_int_equal(group_of(c.member[cluster_leader(&c, 1)].node, 1)->config.count, 1);
+    assert_int_equal(count_unreadable(&c, 0), 0);
     cluster_deinit(&c);
 }
 

@@ -236,6 +236,7 @@ bool merge_before_apply(struct group *g, const struct paxos_entry *e)
     }
     replica_merge_into(group_get_or_create(g->node, id), g, e->position);
     g->lifecycle.absorbed_group = id;
+    g->transfer.installed_at = 0; /* The absorbed rows may be in older files. */
     trace_line("group %u: takes over group %u at position %llu", g->id, id,
                (unsigned long long)e->position);
     return true;

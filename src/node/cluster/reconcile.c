@@ -146,9 +146,7 @@ static bool awaits_scrub(const struct group *g, const struct paxos_config *next)
         if (paxos_config_member(next, m->node) >= 0) return false;
         removes |= m->role == PAXOS_VOTER;
     }
-    uint64_t installed_at = g->transfer.installed_at;
-    bool is_fresh = installed_at && g->node->now < installed_at + SCRUB_VALID_NS;
-    return removes && !is_fresh && !scrub_verify(g->node);
+    return removes && !scrub_verify(g->node, g->transfer.installed_at);
 }
 
 struct voter_counts {

@@ -23,6 +23,7 @@
 #define CHECK_EVERY   (100 * MS)
 #define RESTART_DELAY (2000 * MS)  /* at most; nodes should not restart at the same time */
 #define RESTART_WAIT  (10000 * MS) /* for absent voters, without which a restart stops a group */
+constexpr uint64_t SCRUB_VALID_NS = 3'600'000 * MS;
 
 struct scrub {
     struct node *node;
@@ -75,11 +76,12 @@ void node_scrub(struct node *n)
     if (!s->busy) s->cursor = 0;
 }
 
-bool scrub_verify(struct node *n)
+bool scrub_verify(struct node *n, uint64_t written_at)
 {
     const struct scrub *s = n->storage.scrub;
     if (!n->config.engine->ops->scrub) return true;
-    if (n->now < s->verified_until) return s->state != SALVAGING;
+    if (n->now < s->verified_until || (written_at && n->now < written_at + SCRUB_VALID_NS))
+        return s->state != SALVAGING;
     if (!s->urgent)
         node_log(n, LOG_LEVEL_INFO,
                  "verifying all data files before a group gives up its last other replica");

@@ -50,7 +50,7 @@ struct group_transfer {
     struct installing *installing; /* incoming snapshot, or NULL */
     uint64_t request_at;           /* when to request a snapshot again */
     uint64_t resign_at;            /* when to announce again that this replica does not lead */
-    uint64_t installed_at;         /* of the last snapshot since the start, or 0 */
+    uint64_t installed_at;         /* of a snapshot since the start and the last merge, or 0 */
     bool active;                   /* some member needs or is receiving a snapshot */
 };
 
