@@ -86,6 +86,7 @@ def an_encrypted_backup_and_an_export_restore_every_bit(env):
             c.do("FLUSHALL")
             run([env.synod, "import", dump, "--at", address(old)], check=True)
             expect_all(c)
+    old.kill_all()
     files = [path for root in (target, old.dir) for path in pathlib.Path(root).rglob("*") if path.is_file()]
     readable = [path for path in files if b"planted-value" in path.read_bytes()]
     expect(not readable, readable)
