@@ -118,6 +118,26 @@ TEST(a_twin_does_not_replace_a_node_that_is_down)
     cluster_deinit(&c);
 }
 
+TEST(a_host_without_its_volume_receives_no_replica_while_a_group_needs_that_volume, CI)
+{
+    struct cluster c;
+    cluster_init(&c, 2, 8, 1);
+    cluster_run(&c, 2000);
+    uint32_t host = !cluster_leader(&c, 0);
+    cluster_kill(&c, host);
+    cluster_copy_disk(&c, host);
+    cluster_wipe(&c, host);
+    cluster_start(&c, host);
+    cluster_run(&c, 40000);
+    assert_int_equal(node_replacement(c.member[!host].node, (uint16_t)(host + 1)), 3);
+    cluster_kill(&c, host);
+    cluster_restore_disk(&c, host);
+    cluster_start(&c, host);
+    cluster_run(&c, 10000);
+    client_check(client_open(&c, 0), "DBSIZE", ":0\r\n");
+    cluster_deinit(&c);
+}
+
 /* Node 2 then fails, so the returned disk is needed for a majority. */
 static void take_address_back(bool loses_first_connection)
 {

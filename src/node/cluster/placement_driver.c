@@ -227,7 +227,7 @@ struct plan {
     uint32_t active_count; /* of those running moves that count towards the limits */
     bool lacks_sizes; /* a group's size is about to be reported, or to change by a split or merge */
     struct zone_table zones;
-    struct node_set forked; /* the nodes that have a forked replica */
+    struct node_set closed; /* the nodes that take no new replica */
 };
 
 static int role_of(uint8_t state)
@@ -241,13 +241,37 @@ static int role_of(uint8_t state)
     }
 }
 
+/* Returns true if a group can return only with the disk that this node has replaced. */
+static bool stands_in_for_needed_disk(const struct node *n, uint16_t id)
+{
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        const struct ring_group *r = &n->group[i]->row;
+        int voters = 0, replaced = 0;
+        bool stands_in = false;
+        for (int k = 0; r->state == RING_GROUP_SERVING && k < r->config.count; k++) {
+            if (r->config.member[k].role == PAXOS_LEARNER) continue;
+            uint16_t replacement = node_replacement(n, r->config.member[k].node);
+            voters++;
+            replaced += replacement != 0;
+            stands_in |= replacement == id;
+        }
+        if (stands_in && voters - replaced <= voters / 2) return true;
+    }
+    return false;
+}
+
+/* The directory of such a node will be replaced, so a new replica would vanish with it. */
+static bool is_closed(const struct node *n, uint16_t id)
+{
+    return availability_has_fork(n, id) || stands_in_for_needed_disk(n, id);
+}
+
 static void plan_node(struct plan *p, const struct node *n, const struct ring_node *r)
 {
     int role = r->id ? role_of(r->state) : -1;
     if (role < 0) return;
-    /* A node takes no replica of the slots of a forked one, and its directory will be replaced. */
-    if (availability_has_fork(n, r->id)) node_set_add(&p->forked, r->id);
-    uint64_t room = node_set_has(p->forked, r->id) ? 0 : load_report_room(n, r->id);
+    if (is_closed(n, r->id)) node_set_add(&p->closed, r->id);
+    uint64_t room = node_set_has(p->closed, r->id) ? 0 : load_report_room(n, r->id);
     uint16_t host = r->lane.host ? hosts_number(n, r->id) : 0;
     uint16_t zone = (uint16_t)(zone_of_node(&p->zones, r->id) - p->zones.zone);
     /* The lanes of a host report a new zone one by one, but the planner needs them in one zone. */
@@ -477,8 +501,8 @@ static bool lacks_room(const struct node *n, const struct ring_group *r, uint16_
            !load_report_has_room(n, node, load_report_of_group(n, r->id).size.disk_bytes);
 }
 
-/* A new member needs a serving node without a fork, disk space and a free replica id. An existing
- * voter may be down, but not dead. */
+/* A new member needs a serving node that is not closed, disk space and a free replica id. An
+ * existing voter may be down, but not dead. */
 static bool may_be_target(const struct node *n, const struct ring_group *r, uint16_t node)
 {
     uint8_t state = node_row(n, node)->state;
@@ -486,7 +510,7 @@ static bool may_be_target(const struct node *n, const struct ring_group *r, uint
         return false;
     if (lacks_room(n, r, node)) return false;
     if (has_voter_on(r, node)) return state < RING_NODE_DEAD;
-    return state == RING_NODE_SERVING && (r->merge_id || !availability_has_fork(n, node));
+    return state == RING_NODE_SERVING && (r->merge_id || !is_closed(n, node));
 }
 
 /* Returns the group's target without the nodes that have died or are being drained; existing voters
@@ -607,8 +631,8 @@ static bool may_move(void *plan, const struct placement_move *m)
     if (p->in.options.survive_zone &&
         !is_reachable_target(n, zone_voters(now), voters_after(p, m).set))
         return false;
-    if (m->add && node_set_has(p->forked, m->add)) return false;
-    if (m->add_too && node_set_has(p->forked, m->add_too)) return false;
+    if (m->add && node_set_has(p->closed, m->add)) return false;
+    if (m->add_too && node_set_has(p->closed, m->add_too)) return false;
     if (m->add) return ring_can_add_replica(now) && fits(p, g, m->add) && fits(p, g, m->add_too);
     return !g || g->count > n->ring.replicas || has_sibling(n, g, m->drop);
 }
