@@ -182,6 +182,10 @@ static int fail_as_unneeded(const struct recover *r)
             "only the directory whose history shall continue, on its own host. `synod recover "
             "--apart` then reads the other one",
             other->survivor->name, other->record.group);
+    if (!restore_dir_has_data(r->node.data_dir))
+        return cli_fail(
+            "no majority is lost, so nothing was changed: start the nodes of these directories; if "
+            "this empty one has set its files aside, add --salvage to take them back");
     return cli_fail("no majority is lost, so nothing was changed: the intact directories and the "
                     "running nodes suffice for every group; start the stopped nodes, and run "
                     "`synod doctor`");
@@ -740,9 +744,11 @@ static bool confirm(void)
 /* Returns true if the directory has rows, but neither a node nor its files. */
 static bool awaits_first_start(const char *dir)
 {
-    char path[PATH_MAX];
-    snprintf(path, sizeof path, "%s/ring", dir);
-    return restore_dir_has_data(dir) && !lanes_has_directory(dir, 0) && access(path, F_OK) != 0;
+    char ring[PATH_MAX], wal_end[PATH_MAX];
+    snprintf(ring, sizeof ring, "%s/ring", dir);
+    snprintf(wal_end, sizeof wal_end, "%s/wal-end", dir);
+    return restore_dir_has_data(dir) && !lanes_has_directory(dir, 0) && access(ring, F_OK) != 0 &&
+           access(wal_end, F_OK) != 0;
 }
 
 static int recover(struct recover *r, int dir_count, char **dirs)

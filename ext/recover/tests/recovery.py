@@ -320,6 +320,24 @@ def a_salvage_names_the_damaged_slots_that_come_from_a_backup_which_the_log_does
     expect(from_backup and f"may have writes that this plan lacks, first in slot {from_backup[1]}." in plan, plan)
 
 
+@scenario(backends=EPOLL)
+def the_advice_works_after_a_lost_identity_and_map_and_after_a_mistaken_set_aside(env):
+    c = seeded(env, nodes=1, groups=1)
+    (n,) = c.nodes
+    write(n, "early"), wait_point(c)
+    backup_id = backup_info(n)["backup_cluster_id"]
+    n.kill()
+    os.remove(f"{n.dir}/identity"), os.remove(f"{n.dir}/ring")
+    refuses(n, "--backup-id")
+    recover(n, "--backup-id", backup_id)
+    expect(count(serve(n), "early") == 100 and os.path.isdir(f"{n.dir}/aside-recovery-1/engine"))
+    wait_point(c), n.kill()
+    recover(n, "--set-aside")
+    refuses(n, "add --salvage", f"{n.dir}/aside-recovery-2")
+    recover(n, "--salvage", f"{n.dir}/aside-recovery-2")
+    expect(count(serve(n), "early") == 100)
+
+
 @scenario(limit=180, backends=EPOLL, real_timers=True)
 def nothing_is_changed_while_nodes_run_or_the_input_is_wrong(env):
     other = seeded(env, nodes=1, groups=1)

@@ -78,9 +78,11 @@ static int create_host_id(struct server_options *o, int file, const char *path)
 {
     uint64_t *id = &o->lanes.self.host;
     if (lanes_exist(o->data_dir))
-        return cli_fail("%s is missing or damaged, but the data directory has lanes; write the "
-                        "host's id from `SYNOD STATUS` to it, or empty the directory and rejoin",
-                        path);
+        return cli_fail(
+            "%s is missing or damaged, but the data directory has lanes; write the "
+            "host's id from `SYNOD STATUS` to it; otherwise run `synod recover --salvage` if no "
+            "other host has the data, or else `synod recover --set-aside` to rejoin",
+            path);
     bool written = getrandom(id, sizeof *id, 0) == sizeof *id && ftruncate(file, 0) == 0;
     *id |= 1;
     if (!written || dprintf(file, "%016" PRIx64 "\n", *id) < 0 || fsync(file) != 0 ||
