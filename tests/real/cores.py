@@ -9,6 +9,7 @@ import shutil
 import signal
 import socket
 import sys
+import time
 import urllib.request
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
@@ -257,6 +258,31 @@ def a_volume_that_returns_after_its_replacement_keeps_the_data_of_every_lane(env
     os.rename(volume, n.dir)
     n.start()
     until(30, "lane 1 is set aside", lambda: os.path.exists(os.path.join(n.dir, "aside-lane-1", "engine")))
+
+
+@scenario(limit=120, backends=("epoll",), real_timers=True)
+def no_lane_of_a_host_without_its_volume_receives_the_only_copy_of_a_group(env):
+    c = env.cluster(nodes=2, groups=4, replicas=1, cores=2)
+    c.wait_ready([host.start() for host in c.nodes])
+    until(40, "each lane has a group", lambda: {g["leader"] for g in c.any().status()["groups"] if "target" not in g} == {1, 2, 3, 4})
+    leaders = {g["id"]: g["leader"] for g in c.any().status()["groups"]}
+    first, n = sorted(c.nodes, key=lambda host: all(lane["id"] != leaders[0] for lane in host.lanes()))
+    idle = n.lanes()[1]["id"]
+    group = next(g for g, leader in leaders.items() if leader == idle)
+    expect(first.do("SYNOD", "SET", "moves-max", 0) == b"OK")
+    expect(first.do("SYNOD", "GROUP", "MOVE", group, idle, leaders[0]) == b"OK")
+    until(30, "a lane has no group", lambda: all(r["node"] != idle for g in first.status()["groups"] for r in g["replicas"]))
+    stop(n)
+    os.rename(n.dir, f"{c.dir}/volume")
+    n.start()
+    until(30, "both lanes are replaced", lambda: max(node["id"] for node in first.status()["nodes"]) == 6)
+    expect(first.do("SYNOD", "SET", "moves-max", 2) == b"OK")
+    time.sleep(12)  # The balancer would have moved a group by now.
+    stop(n)
+    shutil.rmtree(n.dir)
+    os.rename(f"{c.dir}/volume", n.dir)
+    n.start()
+    until(30, "all groups serve", lambda: all(g["leader"] for g in first.status()["groups"]))
 
 
 @scenario(limit=240, tag="slow", real_timers=True)

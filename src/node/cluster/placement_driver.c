@@ -241,7 +241,7 @@ static int role_of(uint8_t state)
     }
 }
 
-/* Returns true if a group can return only with the disk that this node has replaced. */
+/* Returns true if a group can return only with a disk that this node's host has replaced. */
 static bool stands_in_for_needed_disk(const struct node *n, uint16_t id)
 {
     for (uint32_t i = 0; i < n->group_count; i++) {
@@ -253,7 +253,7 @@ static bool stands_in_for_needed_disk(const struct node *n, uint16_t id)
             uint16_t replacement = node_replacement(n, r->config.member[k].node);
             voters++;
             replaced += replacement != 0;
-            stands_in |= replacement == id;
+            stands_in |= replacement && (replacement == id || hosts_are_same(n, replacement, id));
         }
         if (stands_in && voters - replaced <= voters / 2) return true;
     }
