@@ -6,6 +6,7 @@
  * newest one is the one that it knew, the number was never pruned. Otherwise it loads the catalog
  * again and compares the number with the floor (INV-CATALOG-2). */
 #include "features/backup/archive/catalog.h"
+#include "features/backup/archive/damage.h"
 
 #include "base/date.h"
 #include "features/backup/archive/dispute.h"
@@ -599,7 +600,8 @@ uint32_t catalog_expired_fulls(const struct catalog *c, struct retention retenti
             oldest_kept = i;
             kept++;
         }
-        cutoff_reached |= f->from_ms <= cutoff_ms;
+        bool is_marked = retention.damage && damage_clip(retention.damage, *f).to_ms < f->to_ms;
+        cutoff_reached |= f->from_ms <= cutoff_ms && !is_marked;
     }
     return oldest_kept;
 }

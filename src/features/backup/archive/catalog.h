@@ -167,6 +167,8 @@ enum archive_result catalog_append(struct catalog *c, const struct catalog_batch
 
 /* ---- pruning ---- */
 
+struct archive_damage;
+
 /* A full backup is kept if either rule keeps it. If both are 0, all are kept. Only full backups
  * that provide a restore point count, and the newest of them is always kept. */
 struct retention {
@@ -174,6 +176,8 @@ struct retention {
     /* Those needed for all restore points within this time before the newest restore point. The
      * clock is not used, so neither a wrong clock nor an outage shortens the history. */
     int64_t duration_ms;
+    /* A marked full backup provides no point for that rule, so older ones stay. May be nullptr. */
+    const struct archive_damage *damage;
 };
 
 /* Returns how many of the oldest full backups the retention does not keep. */

@@ -2,6 +2,7 @@
  * remaining restore point needs. If it is interrupted, the next prune deletes the rest.
  * `synod backup resolve` allows pruning again after a dispute, and accepts known losses. */
 #include "features/backup/archive/dispute.h"
+#include "features/backup/archive/replay.h"
 #include "base/date.h"
 #include "features/backup/cli/backup_cmd.h"
 #include "cli/clock.h"
@@ -81,12 +82,32 @@ static bool keeps_only_damage(const struct backup_source *s, struct retention re
     return expired;
 }
 
+/* Reads the oldest unmarked full backup that would remain, because a full target has no room for
+ * the mark of a damaged one. */
+static int check_replacement(const struct backup_source *s, struct retention retention)
+{
+    uint32_t count, expired = catalog_expired_fulls(s->catalog, retention);
+    const struct catalog_full *fulls = catalog_fulls(s->catalog, &count);
+    for (const struct catalog_full *f = fulls + expired; expired && f < fulls + count; f++) {
+        struct catalog_full usable = damage_clip(&s->damage, *f);
+        struct replay_options options = {.catalog = s->catalog, .to_ms = f->from_ms, .full = f->id};
+        struct replay_result result;
+        if (!full_is_restorable(&usable)) continue;
+        if (replay_run(&options, &result)) break;
+        return cli_fail("nothing was deleted, because full backup %" PRIu64
+                        " would remain but cannot be read: %s\nKeep more of them, or first run "
+                        "`synod backup verify`.",
+                        f->id, result.error);
+    }
+    return EXIT_DONE;
+}
+
 int backup_prune(const struct backup_request *q)
 {
     if (!q->keep && !q->keep_for_s)
         return cli_usage(q->command, "prune needs --keep or --keep-for");
-    struct retention retention = {(uint32_t)q->keep, (int64_t)q->keep_for_s * 1000};
     struct backup_source source;
+    struct retention retention = {(uint32_t)q->keep, (int64_t)q->keep_for_s * 1000, &source.damage};
     int status = backup_source_open(q->command, &q->args, &source);
     if (status != EXIT_DONE) return status;
     struct object_error error;
@@ -99,6 +120,7 @@ int backup_prune(const struct backup_request *q)
     } else if (dispute_check(catalog_archive(source.catalog), &error) == ARCHIVE_OK) {
         uint64_t bytes = show_expired(source.catalog, retention, !q->yes);
         if (!q->dry_run && !q->yes) status = confirm(source.catalog, retention);
+        if (!q->dry_run && status == EXIT_DONE) status = check_replacement(&source, retention);
         if (!q->dry_run && status == EXIT_DONE)
             status = prune_catalog(source.catalog, retention, bytes);
     } else {

@@ -635,6 +635,7 @@ static void append(struct backup_coordinator *c)
     /* Pruning does not wait for an upload, which cannot succeed if the target is full. */
     j->retention = retention_of(c->backup->node);
     j->retention.fulls = fulls_to_keep(c, j->retention.fulls);
+    j->retention.damage = &j->losses.record;
     /* An older full backup may be the only one that can still be restored. */
     j->prune =
         catalog_expired_fulls(j->catalog, j->retention) && !check_has_failed(c) && !c->disputed;

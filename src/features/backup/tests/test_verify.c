@@ -63,3 +63,47 @@ TEST(an_older_full_backup_does_not_list_the_points_at_which_a_newer_one_has_fail
     fixture_deinit(&f);
     scratch_dir_remove(&dir);
 }
+
+static bool note_newest(void *ctx, uint64_t, const struct object_entry *e)
+{
+    (void)snprintf(ctx, OBJECT_NAME_MAX, "%s", e->name);
+    return true;
+}
+
+static uint32_t count_fulls(struct fixture *f)
+{
+    uint32_t count;
+    fail_over(f);
+    (void)catalog_fulls(f->catalog, &count);
+    return count;
+}
+
+/* The second of three full backups loses an object. At first, no check has recorded that. */
+TEST(a_prune_keeps_the_full_backup_that_the_points_of_a_damaged_one_need, CI)
+{
+    struct fixture f;
+    struct scratch_dir dir;
+    char name[OBJECT_NAME_MAX];
+    assert_true(scratch_dir_create(&dir));
+    fixture_init(&f, 1, false);
+    use_directory(&f, dir.path);
+    append_full(&f, 10);
+    append(&f, log_object(&f, 0, CELLS, 10, 2000));
+    append_full(&f, 2000);
+    EXPECT_OK(&f, archive_list(&f.archive, FOLDER_DATA, 0, note_newest, name, &f.error));
+    append(&f, log_object(&f, 0, CELLS, 2000, 4000));
+    append_full(&f, 4000);
+    append(&f, log_object(&f, 0, CELLS, 4000, 5000));
+    assert_int_equal(object_store_delete(f.archive.store, name, &f.error), OBJECT_DONE);
+    struct backup_request prune = {
+        .command = "backup prune", .args.from = dir.path, .keep_for_s = 2, .yes = true};
+    assert_int_not_equal(backup_prune(&prune), EXIT_DONE);
+    assert_int_not_equal(backup_verify(&prune), EXIT_DONE);
+    assert_int_equal(backup_prune(&prune), EXIT_DONE);
+    assert_int_equal(count_fulls(&f), 3);
+    prune.keep_for_s = 1;
+    assert_int_equal(backup_prune(&prune), EXIT_DONE);
+    assert_int_equal(count_fulls(&f), 1);
+    fixture_deinit(&f);
+    scratch_dir_remove(&dir);
+}
