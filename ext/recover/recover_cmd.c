@@ -183,9 +183,8 @@ static int fail_as_unneeded(const struct recover *r)
             "--apart` then reads the other one",
             other->survivor->name, other->record.group);
     if (!restore_dir_has_data(r->node.data_dir))
-        return cli_fail(
-            "no majority is lost, so nothing was changed: start the nodes of these directories; if "
-            "this empty one has set its files aside, add --salvage to take them back");
+        return cli_fail("no majority is lost, so nothing was changed: start the nodes of these "
+                        "directories; if this host has set its files aside, move them back first");
     return cli_fail("no majority is lost, so nothing was changed: the intact directories and the "
                     "running nodes suffice for every group; start the stopped nodes, and run "
                     "`synod doctor`");
@@ -748,7 +747,7 @@ static bool awaits_first_start(const char *dir)
     snprintf(ring, sizeof ring, "%s/ring", dir);
     snprintf(wal_end, sizeof wal_end, "%s/wal-end", dir);
     return restore_dir_has_data(dir) && !lanes_has_directory(dir, 0) && access(ring, F_OK) != 0 &&
-           access(wal_end, F_OK) != 0;
+           access(wal_end, F_OK) != 0 && !lanes_exist(dir);
 }
 
 static int recover(struct recover *r, int dir_count, char **dirs)

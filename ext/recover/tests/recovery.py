@@ -333,8 +333,9 @@ def the_advice_works_after_a_lost_identity_and_map_and_after_a_mistaken_set_asid
     expect(count(serve(n), "early") == 100 and os.path.isdir(f"{n.dir}/aside-recovery-1/engine"))
     wait_point(c), n.kill()
     recover(n, "--set-aside")
-    refuses(n, "add --salvage", f"{n.dir}/aside-recovery-2")
-    recover(n, "--salvage", f"{n.dir}/aside-recovery-2")
+    refuses(n, "move them back", f"{n.dir}/aside-recovery-2")
+    for path in pathlib.Path(n.dir, "aside-recovery-2").iterdir():
+        path.rename(pathlib.Path(n.dir, path.name))
     expect(count(serve(n), "early") == 100)
 
 
