@@ -592,16 +592,16 @@ uint32_t catalog_expired_fulls(const struct catalog *c, struct retention retenti
                             ? catalog_status(c).restorable_ms - retention.duration_ms
                             : INT64_MAX;
     uint32_t oldest_kept = 0, kept = 0;
-    bool cutoff_reached = false;
+    bool cutoff_reached = false, needs_older = true;
     for (uint32_t i = s->full_count; i-- > 0;) {
         const struct catalog_full *f = &s->fulls[i];
         if (!full_is_restorable(f)) continue;
-        if (kept == 0 || kept < retention.fulls || (!cutoff_reached && f->to_ms >= cutoff_ms)) {
+        if (needs_older || kept < retention.fulls || (!cutoff_reached && f->to_ms >= cutoff_ms)) {
+            needs_older = retention.damage && damage_clip(retention.damage, *f).to_ms < f->to_ms;
             oldest_kept = i;
             kept++;
         }
-        bool is_marked = retention.damage && damage_clip(retention.damage, *f).to_ms < f->to_ms;
-        cutoff_reached |= f->from_ms <= cutoff_ms && !is_marked;
+        cutoff_reached |= f->from_ms <= cutoff_ms;
     }
     return oldest_kept;
 }

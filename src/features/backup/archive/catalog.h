@@ -176,7 +176,7 @@ struct retention {
     /* Those needed for all restore points within this time before the newest restore point. The
      * clock is not used, so neither a wrong clock nor an outage shortens the history. */
     int64_t duration_ms;
-    /* A marked full backup provides no point for that rule, so older ones stay. May be nullptr. */
+    /* A marked full backup keeps its predecessor, which may have its points. May be nullptr. */
     const struct archive_damage *damage;
 };
 

@@ -70,36 +70,19 @@ static int prune_catalog(struct catalog *c, struct retention retention, uint64_t
     return EXIT_DONE;
 }
 
-/* Returns true if all full backups that the retention keeps are damaged, and it expires others. */
-static bool keeps_only_damage(const struct backup_source *s, struct retention retention)
+/* Reads the oldest full backup that would remain, because a full target has no room for the mark of
+ * a damaged one. */
+static int check_replacement(const struct catalog *c, struct retention retention)
 {
-    uint32_t count, expired = catalog_expired_fulls(s->catalog, retention);
-    const struct catalog_full *fulls = catalog_fulls(s->catalog, &count);
-    for (const struct catalog_full *f = fulls + expired; f < fulls + count; f++) {
-        struct catalog_full usable = damage_clip(&s->damage, *f);
-        if (full_is_restorable(&usable)) return false;
-    }
-    return expired;
-}
-
-/* Reads the oldest unmarked full backup that would remain, because a full target has no room for
- * the mark of a damaged one. */
-static int check_replacement(const struct backup_source *s, struct retention retention)
-{
-    uint32_t count, expired = catalog_expired_fulls(s->catalog, retention);
-    const struct catalog_full *fulls = catalog_fulls(s->catalog, &count);
-    for (const struct catalog_full *f = fulls + expired; expired && f < fulls + count; f++) {
-        struct catalog_full usable = damage_clip(&s->damage, *f);
-        struct replay_options options = {.catalog = s->catalog, .to_ms = f->from_ms, .full = f->id};
-        struct replay_result result;
-        if (!full_is_restorable(&usable)) continue;
-        if (replay_run(&options, &result)) break;
-        return cli_fail("nothing was deleted, because full backup %" PRIu64
-                        " would remain but cannot be read: %s\nKeep more of them, or first run "
-                        "`synod backup verify`.",
-                        f->id, result.error);
-    }
-    return EXIT_DONE;
+    uint32_t count, expired = catalog_expired_fulls(c, retention);
+    if (!expired) return EXIT_DONE;
+    const struct catalog_full *f = &catalog_fulls(c, &count)[expired];
+    struct replay_options options = {.catalog = c, .to_ms = f->from_ms, .full = f->id};
+    struct replay_result result;
+    if (replay_run(&options, &result)) return EXIT_DONE;
+    return cli_fail("nothing was deleted, because full backup %" PRIu64 " would remain but cannot "
+                    "be read: %s; if it is damaged, first run `synod backup verify`",
+                    f->id, result.error);
 }
 
 int backup_prune(const struct backup_request *q)
@@ -114,13 +97,11 @@ int backup_prune(const struct backup_request *q)
     if (source.lacks_damage) {
         status = cli_fail("cannot prune, because the remaining full backups may be damaged; make "
                           "the folder `damage` readable, or delete it");
-    } else if (keeps_only_damage(&source, retention)) {
-        status = cli_fail("cannot prune, because only damaged full backups would remain; keep more "
-                          "of them, or first run `synod backup create` or `synod backup verify`");
     } else if (dispute_check(catalog_archive(source.catalog), &error) == ARCHIVE_OK) {
         uint64_t bytes = show_expired(source.catalog, retention, !q->yes);
         if (!q->dry_run && !q->yes) status = confirm(source.catalog, retention);
-        if (!q->dry_run && status == EXIT_DONE) status = check_replacement(&source, retention);
+        if (!q->dry_run && status == EXIT_DONE)
+            status = check_replacement(source.catalog, retention);
         if (!q->dry_run && status == EXIT_DONE)
             status = prune_catalog(source.catalog, retention, bytes);
     } else {

@@ -73,7 +73,7 @@ def check_damage_is_listed(env, target, key):
     shutil.rmtree(pathlib.Path(copy, before["id"], "data"))
     run(backup(env, "verify", "--from", copy, *key))
     expect("Restorable" not in (text := run(backup(env, "list", "--from", copy)).stdout) and "DAMAGED from" in text, text)
-    refused(backup(env, "prune", "--from", copy, *key, "--keep", "1"), "only damaged full backups")
+    expect("No full backup has expired" in run(backup(env, "prune", "--from", copy, *key, "--keep", "1", "--dry-run"), check=True).stdout)
     expect("no longer warns" in run(backup(env, "resolve", "--from", copy), check=True).stdout and not clusters(env, copy)[0]["ranges"])
     shutil.copytree(target, copy, dirs_exist_ok=True)
     run(backup(env, "verify", "--from", copy, *key), check=True)
@@ -101,7 +101,7 @@ def check_dispute(env, target, backup_id):
 
 def check_pruning(env, target, key):
     fulls, before = clusters(env, target)[0]["fulls"], files(target)
-    refused(backup(env, "prune", "--from", target, "--keep", "1", "--yes"), "signed with master key")
+    refused(backup(env, "prune", "--from", target, "--keep", "1", "--yes"), "with master key")
     prune = backup(env, "prune", "--from", target, *key)
     refused(prune, "--keep", status=2)
     output = run([*prune, "--keep", "2", "--dry-run"], check=True).stdout

@@ -101,7 +101,10 @@ TEST(a_prune_keeps_the_full_backup_that_the_points_of_a_damaged_one_need, CI)
     assert_int_not_equal(backup_verify(&prune), EXIT_DONE);
     assert_int_equal(backup_prune(&prune), EXIT_DONE);
     assert_int_equal(count_fulls(&f), 3);
-    prune.keep_for_s = 1;
+    prune.keep_for_s = 0, prune.keep = 2;
+    assert_int_equal(backup_prune(&prune), EXIT_DONE);
+    assert_int_equal(count_fulls(&f), 3);
+    prune.keep = 1;
     assert_int_equal(backup_prune(&prune), EXIT_DONE);
     assert_int_equal(count_fulls(&f), 1);
     fixture_deinit(&f);
