@@ -379,7 +379,8 @@ int recover_survey_probe(struct recover_survey *s)
             return cli_fail("a node of another cluster runs at %s, as after an earlier `synod "
                             "recover`, so a second recovery would make two clusters; nothing was "
                             "changed. To join that cluster, run `synod recover --set-aside`, and "
-                            "start this node. To recover anew instead, first stop all its nodes",
+                            "start this node. To recover anew instead, first stop all its nodes, "
+                            "and set their files aside too",
                             p->node.peer);
     return status;
 }

@@ -409,6 +409,44 @@ def a_second_recovery_is_refused_or_waits_until_it_is_set_aside(env):
 
 
 @scenario(limit=180, backends=EPOLL, real_timers=True)
+def a_recovered_host_that_is_set_back_does_not_start_its_cluster_again(env):
+    c = seeded(env, False, groups=1)
+    first, *lost = c.nodes
+    write(first, "k")
+    c.expect_equal_digests()
+    lose(c, *lost)
+    recover(first)
+    shutil.copytree(first.dir, f"{env.dir}/snapshot")
+    rebuild(c, serve(first))
+    write(first, "later")
+    first.kill()
+    shutil.rmtree(first.dir)
+    os.rename(f"{env.dir}/snapshot", first.dir)
+    first.start()
+    until(30, "the host finds its cluster", lambda: "this disk was set back" in first.log_text())
+    first.kill()
+    recover(first, "--set-aside")
+    expect(count(serve(first), "later") == 100)
+
+
+@scenario(limit=180, backends=EPOLL, real_timers=True)
+def an_empty_host_joins_neither_of_two_recovered_clusters(env):
+    c = seeded(env, False, groups=1)
+    first, second, third = c.nodes
+    write(first, "k")
+    c.expect_equal_digests()
+    lose(c, third)
+    recover(first), serve(first).kill()
+    recover(second), serve(second), serve(first)
+    third.start()
+    until(30, "the empty host finds both", lambda: "belong to two clusters" in third.log_text())
+    second.kill()
+    recover(second, "--set-aside")
+    c.wait_ready([third, second.start()], seconds=60)
+    expect(third.status()["cluster"]["id"] == first.status()["cluster"]["id"])
+
+
+@scenario(limit=180, backends=EPOLL, real_timers=True)
 def the_operator_decides_about_half_a_copy_and_about_groups_that_seem_idle(env):
     c = seeded(env, False, groups=4, nodes=5)
     first, second, *lost = c.nodes

@@ -7,8 +7,9 @@
  * seeds finds its own id in a later answer, and takes its place in that cluster.
  *
  * A node that `synod recover` has written creates a cluster alone, after one round that has found
- * no *rival*: a member of neither that cluster nor the lost one. Each node listens before it
- * probes, so of two recovered nodes that reach each other, at least one finds the other. */
+ * no *rival*: a member of any cluster but the lost one. A member of its own shows that its disk was
+ * set back. Each node listens before it probes, so of two recovered nodes that reach each other, at
+ * least one finds the other. */
 #include "node/cluster/cluster.h"
 #include "node/cluster/peer_tls.h"
 #include "node/cluster/restored.h"
@@ -267,6 +268,25 @@ static void choose_member(struct seeds *s)
     snprintf(s->through, sizeof s->through, "%s", address);
 }
 
+/* Returns true, and logs an error, if the seeds are members of two clusters. */
+static bool reports_two_clusters(struct seeds *s)
+{
+    const struct probe *first = nullptr;
+    for (const struct probe *p = s->probe; p < s->probe + s->count; p++) {
+        if (p->member && !first) first = p;
+        if (!p->member || p->cluster == first->cluster) continue;
+        if (s->node->now < s->log_at) return true;
+        s->log_at = s->node->now + LOG_EVERY;
+        node_log(s->node, LOG_LEVEL_ERROR,
+                 "this node does not join, because the seeds %s and %s belong to two clusters, as "
+                 "after a second `synod recover`; stop the nodes whose data you do not want, and "
+                 "run `synod recover --set-aside` there",
+                 first->address, p->address);
+        return true;
+    }
+    return false;
+}
+
 /* Returns true if this round has shown that the cluster formed without this node. A list of the
  * initial nodes shows that, because on_answer has not found this node's disk in it. A cluster that
  * began with one node has no such list, so all initial seeds must then answer as members. */
@@ -365,10 +385,16 @@ static void look_for_rival(struct seeds *s)
     struct node *n = s->node;
     uint64_t lost = restored_old_cluster(n);
     for (const struct probe *p = s->probe; p < s->probe + s->count && !s->rival; p++)
-        if (p->cluster && p->cluster != lost && p->cluster != n->identity.cluster) s->rival = p;
+        if (p->cluster && p->cluster != lost && p->disk != n->identity.disk) s->rival = p;
     s->has_no_rival = !s->rival;
     if (s->has_no_rival) return bootstrap_if_ready(n);
     s->round_at = n->now + LOG_EVERY;
+    if (s->rival->cluster == n->identity.cluster)
+        return node_log(
+            n, LOG_LEVEL_ERROR,
+            "this recovered node does not start its cluster again, because seed %s is a member, so "
+            "this disk was set back; run `synod recover --set-aside` here, and restart",
+            s->rival->address);
     node_log(n, LOG_LEVEL_ERROR,
              "this recovered node does not start a cluster, because seed %s belongs to another "
              "new one, as after a second `synod recover`; stop the node whose data you do not "
@@ -390,6 +416,7 @@ static void round_end(struct seeds *s)
     s->in_round = false;
     s->round_at = n->now + ROUND_PAUSE + io_random(n->io) % ROUND_PAUSE;
     if (s->is_recovered) return look_for_rival(s);
+    if (!n->identity.node && reports_two_clusters(s)) return (void)(s->through[0] = 0);
     choose_member(s);
     s->is_latecomer = is_latecomer(s);
     uint32_t wait_ms = n->config.seeds.wait_ms ? n->config.seeds.wait_ms : LISTEN_FIRST_MS;
