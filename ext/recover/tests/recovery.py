@@ -59,12 +59,12 @@ def recover(n, *args):
 
 
 def refuses(n, text, *args):
-    def names():  # A kill can leave a temporary file, which whoever locks the directory removes.
-        return {name for name in os.listdir(n.dir) if not name.startswith(".new-")}
-    before = names()
+    # A kill can leave a temporary file, which is removed when the directory is locked.
+    before = {name for name in os.listdir(n.dir) if not name.startswith(".new-")}
+    leftovers = set(os.listdir(n.dir)) - before
     done = run(command(n, "--yes", *args))
     expect(done.returncode == 1 and text in done.stderr, done)
-    expect(not (changed := before ^ names()), "a refusal has created or removed", changed)
+    expect(not (changed := before ^ (set(os.listdir(n.dir)) - leftovers)), "a refusal has created or removed", changed)
 
 
 def serve(n):

@@ -101,7 +101,7 @@ def check_dispute(env, target, backup_id):
 
 def check_pruning(env, target, key):
     fulls, before = clusters(env, target)[0]["fulls"], files(target)
-    refused(backup(env, "prune", "--from", target, "--keep", "1", "--yes"), "with master key")
+    refused(backup(env, "prune", "--from", target, "--keep", "1", "--yes"), "nothing was deleted", "encrypted with master key")
     prune = backup(env, "prune", "--from", target, *key)
     refused(prune, "--keep", status=2)
     output = run([*prune, "--keep", "2", "--dry-run"], check=True).stdout
