@@ -241,7 +241,8 @@ static int role_of(uint8_t state)
     }
 }
 
-/* Returns true if a group can return only with a disk that this node's host has replaced. */
+/* Returns true if this node's host runs on a new disk, and some group has no majority without its
+ * old one. */
 static bool stands_in_for_needed_disk(const struct node *n, uint16_t id)
 {
     for (uint32_t i = 0; i < n->group_count; i++) {
@@ -260,7 +261,8 @@ static bool stands_in_for_needed_disk(const struct node *n, uint16_t id)
     return false;
 }
 
-/* The directory of such a node will be replaced, so a new replica would vanish with it. */
+/* Returns true if the node must get no new replica, because the operator is about to replace its
+ * directory. */
 static bool is_closed(const struct node *n, uint16_t id)
 {
     return availability_has_fork(n, id) || stands_in_for_needed_disk(n, id);

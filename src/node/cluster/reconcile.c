@@ -109,7 +109,8 @@ static bool has_all_data(const struct group *g, const struct paxos_member *m, bo
     return false;
 }
 
-/* A learner has rows from its first chunk on, before it can report them. */
+/* Returns true if the member may have rows that the others cannot read. A learner has rows before
+ * it can report them, so only one that is known to lack the same keys is ruled out. */
 static bool may_have_other_rows(const struct group *g, const struct paxos_member *m)
 {
     return node_is_member(g->node, m->node) &&

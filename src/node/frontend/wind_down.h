@@ -13,7 +13,7 @@
 
 /* Input that pauses this long has ended. */
 constexpr uint64_t WIND_DOWN_QUIET_NS = 200 * MS;
-/* Libraries divide a pipeline only beside this much input. redis-py does so at 6,000 bytes. */
+/* Input of this size may be one part of a pipeline. redis-py sends parts of about 6,000 bytes. */
 constexpr uint64_t WIND_DOWN_PART_BYTES_MIN = 4096;
 
 static inline bool wind_down_input_has_paused(const struct client *c)

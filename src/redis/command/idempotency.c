@@ -196,8 +196,8 @@ static bool completion_begin(struct view *v, struct bytes row, struct token_life
     int64_t end_ms =
         lifetime.is_deadline ? view_time_from_unix(v, lifetime.ms) : from_ms + lifetime.ms;
     enum token_room needed = adds_data ? TOKEN_ROOM_ALL : TOKEN_ROOM_DELETES;
-    /* A clock that has stopped makes the group's time seem ahead, although the record of an earlier
-     * copy has rightly expired. */
+    /* If this node's clock has stopped, the group's time seems ahead and `end_ms` is too late. The
+     * record of an earlier copy may have expired, so the unconverted deadline counts. */
     if (v->now_ms > end_ms || (lifetime.is_deadline && v->wall_may_lag && v->now_ms > lifetime.ms))
         view_refuse(v, VIEW_TOKEN_EXPIRED);
     else if (v->eviction.token_room > needed)
