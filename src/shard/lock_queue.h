@@ -11,7 +11,7 @@
  * block the free keys of every request that waits for it.
  *
  * A claim for many keys, that of a scan, a flush or a search, makes the younger requests wait that
- * conflict with it, until it stalls.
+ * conflict with it, until it stalls. That of a search is stalled while it waits behind a claim.
  *
  * Keys are compared by hash; a collision only makes a younger request wait. Iteration order is
  * deterministic.

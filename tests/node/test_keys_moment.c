@@ -118,3 +118,25 @@ TEST(scans_of_clients_that_have_left_do_not_keep_a_write_waiting)
         assert_true(bytes_starts_with(buf_bytes(&scans[i]->got), "-TRYAGAIN the client has disc"));
     cluster_deinit(&c);
 }
+
+/* In each group, a write waits for an open transaction, and the count waits behind that write. */
+TEST(a_count_that_waits_behind_other_writes_lets_transactions_on_free_keys_pass)
+{
+    struct cluster c;
+    cluster_init(&c, 3, 2, 3);
+    cluster_run(&c, 4000);
+    struct client *open = client_open(&c, 0), *count = client_open(&c, 1), *k = client_open(&c, 2);
+    client_check(open, "BEGIN\r\nMSET a 1 b 1", OK OK);
+    client_sendf(client_open(&c, 0), "SET a 2");
+    client_sendf(client_open(&c, 0), "SET b 2");
+    cluster_run(&c, 20);
+    client_sendf(count, "DBSIZE");
+    cluster_run(&c, 20);
+    client_sendf(k, "MSET {a}free 1 {b}free 1");
+    cluster_run(&c, 100);
+    assert_true(bytes_equal(buf_bytes(&k->got), BYTES(OK)));
+    assert_int_equal(count->got.size, 0);
+    client_check(open, "COMMIT", OK);
+    client_expect(count, ":4\r\n");
+    cluster_deinit(&c);
+}

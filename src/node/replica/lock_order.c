@@ -44,6 +44,14 @@ static uint64_t reader_cutoff(const struct node *n, uint64_t since)
     return now - since >= IDLE_READER_WAIT && now > idle ? now - idle : 0;
 }
 
+static bool is_search(const struct lock_request *request)
+{
+    struct reader r = reader_of(request->items);
+    for (struct lock_item item; locks_next_item(&r, &item);)
+        if (item.mode == LOCK_PREFIX) return true;
+    return false;
+}
+
 /* Returns true if the request is next in line, and then aborts the conflicting owners. Otherwise
  * sets *stalls_at, which stays valid without a retry. */
 static bool try_proceed(struct group *g, const struct lock_request *request, uint64_t *stalls_at)
@@ -56,7 +64,9 @@ static bool try_proceed(struct group *g, const struct lock_request *request, uin
     uint64_t began;
     if (ahead) {
         ahead->has_waiters = true;
-        *stalls_at = ahead->stalls_at;
+        /* A search would otherwise make the writers of all its keys wait for the longest queue on
+         * any one of them. Those that pass it now end about when the last older request does. */
+        *stalls_at = is_search(request) ? 0 : ahead->stalls_at;
         return false;
     }
     *stalls_at = n->now + slow_holder_ns(g); /* it may still have to wait for the disk */
