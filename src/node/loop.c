@@ -4,6 +4,7 @@
 #include "node/cluster/address.h"
 #include "node/cluster/map_renewal.h"
 #include "node/cluster/reconnect_check.h"
+#include "node/cluster/rivals.h"
 #include "node/cluster/invariants.h"
 #include "node/core/feature.h"
 #include "node/core/event_log.h"
@@ -132,6 +133,7 @@ void node_on_timer(struct timer *a)
     load_report_tick(n);
     if (!node_awaits_upgrade(n)) placement_driver_tick(n);
     seeds_tick(n);
+    if (rivals_tick(n)) node_participate_if_ready(n);
     reconnect_check_tick(n);
     address_tick(n);
     if (n->lifecycle.dead) return;

@@ -148,6 +148,7 @@ node_sources = files(
   'cluster/relay.c',
   'cluster/replica_lifecycle.c',
   'cluster/restored.c',
+  'cluster/rivals.c',
   'cluster/seeds.c',
   'cluster/sickness.c',
   'cluster/snapshot_transfer.c',

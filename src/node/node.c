@@ -5,6 +5,7 @@
 #include "node/cluster/relay.h"
 #include "node/cluster/agreed_options.h"
 #include "node/cluster/reconnect_check.h"
+#include "node/cluster/rivals.h"
 #include "node/cluster/file_edits.h"
 #include "node/core/event_log.h"
 #include "node/coordinator/commit/txn_commit.h"
@@ -453,12 +454,12 @@ struct node *node_new(struct io *io, const struct node_config *config, char *err
                        error_size))
             goto fail;
     if (wants_shared_ports(n, has_map) && !listen_for_clients(n, error, error_size)) goto fail;
-    if (has_map) node_on_id_assigned(n);
-    bool may_participate = !n->identity.rolled_back && !address_must_wait(n);
-    if (has_map && n->identity.bootstrapped && may_participate)
-        node_start_participating(n, false);
-    else
-        bootstrap_if_ready(n);
+    if (has_map) {
+        node_on_id_assigned(n);
+        if (n->identity.bootstrapped && !fresh) seeds_listen_if_alone(n);
+        rivals_start(n);
+        node_participate_if_ready(n);
+    }
     io->client = (struct io_client){loop_iterate, n};
     n->lifecycle.started = true;
     n->lifecycle.listening_at = io_now(io);
@@ -523,6 +524,7 @@ void node_free(struct node *n)
     handshake_free(n);
     relay_free(n);
     seeds_free(n);
+    rivals_free(n);
     reconnect_check_free(n);
     address_free(n);
     join_free(n);

@@ -158,6 +158,35 @@ TEST(a_voter_whose_disk_returns_to_the_time_before_it_joined_joins_again)
     cluster_deinit(&d.c);
 }
 
+/* The others dial at their own pace, so the first host returns at several moments. */
+TEST(a_host_that_is_set_back_to_when_it_was_alone_serves_no_old_data, CI)
+{
+    for (uint64_t down_ms = 3000; down_ms < 4500; down_ms += 370) {
+        struct cluster c;
+        SCOPED_BUF reply = {};
+        cluster_init(&c, 1, 1, 0);
+        c.member[0].config.seeds.wait_ms = 0;
+        c.member[0].may_exit = true;
+        client_check(client_open(&c, 0), "SET k old", "+OK\r\n");
+        cluster_copy_disk(&c, 0);
+        cluster_join(&c, 1, 0);
+        cluster_join(&c, 2, 0);
+        cluster_run(&c, 10'000);
+        client_check(client_open(&c, 1), "SET k new", "+OK\r\n");
+        cluster_kill(&c, 0);
+        cluster_restore_disk(&c, 0);
+        cluster_run(&c, down_ms);
+        cluster_start(&c, 0);
+        struct client *k = client_open(&c, 0);
+        client_sendf(k, "SET k lost GET");
+        cluster_run(&c, 3000);
+        assert_int_equal(k->got.size, 0);
+        assert_null(k->conn);
+        client_check(client_open(&c, 1), "GET k", "$3\r\nnew\r\n");
+        cluster_deinit(&c);
+    }
+}
+
 /* A silent fourth seed prolongs the rounds of the second. The others therefore dial it as members
  * while it still holds their earlier answers. */
 TEST(an_initial_seed_takes_its_replicas_although_it_could_join)

@@ -348,8 +348,9 @@ static void add_tuning_options(struct buf *all, struct server_options *o, struct
                  "Default: 1."},
         {"seeds-wait", OPTION_NUMBER, &o->seeds_wait_ms, 1, 60000, .value = "DURATION",
          .unit = QUANTITY_MILLISECONDS, .rare = true,
-         .help = "For tests only: how long the first seed listens for the members of an existing "
-                 "cluster before it creates a new one. Default: 2s."},
+         .help =
+             "For tests only: how long the first seed, or a single host, listens for the members "
+             "of an existing cluster. Default: 2s, and 700ms for a single host on loopback."},
         {"store-scale", OPTION_NUMBER, &o->store_scale, 1, 1024, .value = "N", .rare = true,
          .help = "For tests only: divide the sizes of memtables, files and merges by N, to emulate "
                  "N times as much data. Default: 1."},

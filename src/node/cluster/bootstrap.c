@@ -4,6 +4,7 @@
 #include "node/cluster/cluster.h"
 #include "node/cluster/address.h"
 #include "node/cluster/restored.h"
+#include "node/cluster/rivals.h"
 #include "base/assert.h"
 #include "base/hash.h"
 #include "ring/zones.h"
@@ -100,7 +101,7 @@ static bool identity_create_single(struct node *n, char *error, size_t error_siz
     snprintf(id->address[1], sizeof id->address[1], "%s", n->config.peer);
     id->disks[1] = id->disk;
     id->cluster = cluster_id_of_addresses(id);
-    id->bootstrapped = !restored_recovered_groups(n); /* see seeds_allow_bootstrap */
+    id->bootstrapped = !restored_recovered_groups(n); /* see rivals.h */
     return choose_shape(n, error, error_size) && colocation_bootstrap(n, error, error_size);
 }
 
@@ -146,13 +147,20 @@ void bootstrap_if_ready(struct node *n)
 {
     const struct identity *id = &n->identity;
     if (id->bootstrapped || !id->node_count || id->rolled_back || address_must_wait(n) ||
-        !rollback_records_durable(n) || !knows_time(n) || !seeds_allow_bootstrap(n))
+        !rollback_records_durable(n) || !knows_time(n) || rivals_must_wait(n))
         return;
     n->identity.bootstrapped = true;
     if (!identity_save_or_stop(n)) return;
     node_log(n, LOG_LEVEL_INFO, "bootstrapped a cluster of %u nodes; this is node %u",
              n->identity.node_count, n->identity.node);
     node_start_participating(n, true);
+}
+
+void node_participate_if_ready(struct node *n)
+{
+    if (!n->identity.bootstrapped) return bootstrap_if_ready(n);
+    if (!n->identity.rolled_back && !address_must_wait(n) && !rivals_must_wait(n))
+        node_start_participating(n, false);
 }
 
 /* A node with seeds starts with only a data directory id. The rest follows from their answers. */

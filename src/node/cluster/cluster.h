@@ -192,6 +192,8 @@ void ring_bootstrap(struct node *n);
 void bootstrap_from_seeds(struct node *n, const struct wire_seed *plan);
 /* Lets an initial node participate for the first time, once it may. */
 void bootstrap_if_ready(struct node *n);
+/* Lets a node that has a cluster map, and does not participate yet, do so if it may. */
+void node_participate_if_ready(struct node *n);
 
 /* ---- cluster ids (cluster_id.c) ---- */
 uint64_t cluster_id_of_addresses(const struct identity *id); /* of a single node */
@@ -220,6 +222,10 @@ void seeds_on_contact(struct node *n, struct bytes address);
 const char *seeds_join_address(const struct node *n);
 /* Returns true if the seeds' answers show that this is none of the cluster's initial nodes. */
 bool seeds_is_latecomer(const struct node *n);
+/* A host that restarts as its whole cluster may have been set back to a time before others joined.
+ * Only their dials can show that, so its clients' commands wait while it listens for them. */
+void seeds_listen_if_alone(struct node *n);
+bool seeds_is_listening(struct node *n);
 
 /* ---- checking this node's own health (health.c) ---- */
 /* Checks this node's write-ahead log latency, connectivity, free disk space and clock. While the

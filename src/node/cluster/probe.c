@@ -2,8 +2,16 @@
 #include "node/cluster/peer_tls.h"
 
 #include <errno.h>
+#include <stdio.h>
 
 #define ANSWER_BYTES_MAX 8192
+
+void peer_probe_take_address(const char **list, char address[static RING_ADDRESS_BYTES])
+{
+    size_t size = strcspn(*list, ",");
+    snprintf(address, RING_ADDRESS_BYTES, "%.*s", (int)size, *list);
+    *list += size + ((*list)[size] == ',');
+}
 
 void peer_probe_cancel(struct peer_probe *p)
 {
@@ -39,6 +47,7 @@ static size_t on_data(void *ctx, struct io_conn *c, struct bytes in)
         if (p->auth.state != PEER_AUTH_FAILED) return size;
     }
     good = good && type == WIRE_SEED && wire_get_seed(payload, &answer);
+    p->cluster = good ? answer.cluster : 0;
     end(p, good ? answer.disk : 0, good ? NULL : "another process answers");
     return in.size;
 }

@@ -6,6 +6,7 @@
 #define SYNOD_NODE_CLUSTER_PROBE_H
 
 #include "node/wire/peer_auth.h"
+#include "ring/ring.h"
 
 struct node;
 
@@ -19,6 +20,7 @@ struct peer_probe {
     struct io_conn *conn; /* NULL unless the probe is in progress */
     struct peer_auth auth;
     uint64_t deadline;
+    uint64_t cluster; /* of which the process that has answered is a member, or 0 */
 };
 
 /* Calls `done` exactly once, possibly before it returns, unless the probe is cancelled. */
@@ -27,5 +29,7 @@ void peer_probe_start(struct peer_probe *p, const char *address);
 void peer_probe_tick(struct peer_probe *p);
 /* Does nothing unless the probe is in progress. */
 void peer_probe_cancel(struct peer_probe *p);
+/* Copies the first address of a comma-separated list, and advances the list. */
+void peer_probe_take_address(const char **list, char address[static RING_ADDRESS_BYTES]);
 
 #endif

@@ -16,7 +16,7 @@
  * starts the state checksum that its replicas compare.
  *
  * `synod recover` prepares an engine in the same way, but for a cluster that starts with this node
- * alone, unless a seed has another new cluster (seeds.c). The other nodes join with empty
+ * alone, unless a seed has another new cluster (rivals.h). The other nodes join with empty
  * directories.
  *
  * Threading: all functions block on the engine. A node calls them only before it participates. */
@@ -67,9 +67,6 @@ bool restored_find(struct node *n, uint64_t *fingerprint, char *error, size_t er
 uint32_t restored_recovered_groups(const struct node *n);
 /* Returns the id of the cluster whose rows were restored or recovered, or 0. */
 uint64_t restored_old_cluster(const struct node *n);
-/* Returns false while a recovered node looks for a second recovered cluster among its seeds, and
- * once it has found one. The first call starts that search (seeds.c). */
-bool seeds_allow_bootstrap(struct node *n);
 /* Returns the node id for which the restore has planned this engine, and sets *layout, which the
  * caller frees. Returns 0, and leaves *layout without groups, if there is no such plan. */
 uint16_t restored_layout(const struct node *n, struct initial_layout *layout);

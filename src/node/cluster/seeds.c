@@ -4,15 +4,12 @@
  * cluster, the node joins through it (join.c). Only the first seed may create a cluster, and only
  * after a round in which every initial seed answered and no seed knew of a cluster. It records the
  * initial seeds' data directory ids, which determine the cluster id. Each of the other initial
- * seeds finds its own id in a later answer, and takes its place in that cluster.
- *
- * A node that `synod recover` has written creates a cluster alone, after one round that has found
- * no *rival*: a member of any cluster but the lost one. A member of its own shows that its disk was
- * set back. Each node listens before it probes, so of two recovered nodes that reach each other, at
- * least one finds the other. */
+ * seeds finds its own id in a later answer, and takes its place in that cluster. */
 #include "node/cluster/cluster.h"
 #include "node/cluster/peer_tls.h"
+#include "node/cluster/probe.h"
 #include "node/cluster/restored.h"
+#include "node/core/hosts.h"
 #include "base/mem.h"
 
 #include <stdio.h>
@@ -22,6 +19,7 @@
 /* Members dial a lost node's address at least every 1.5 s. The first seed waits this long before it
  * bootstraps, so that surviving members which are not seeds can reach it. */
 #define LISTEN_FIRST_MS 2000
+#define LISTEN_LOCAL_MS 700 /* On loopback a dial fails at once, and is repeated within 0.5 s. */
 /* Contact with a member prevents bootstrapping for this long. The memory must expire, because the
  * first seed may have lost its disk before any other node took its place in the cluster. */
 #define REMEMBER_FOR     (10000 * MS)
@@ -56,8 +54,6 @@ struct seeds {
     uint64_t log_at;
     char contact[RING_ADDRESS_BYTES]; /* that member's address */
     char through[RING_ADDRESS_BYTES]; /* the member to join through; empty: none */
-    bool is_recovered, has_no_rival;
-    const struct probe *rival; /* stays set, because the rival's failure must not end the wait */
 };
 
 static bool is_self(const struct probe *p)
@@ -111,6 +107,25 @@ bool seeds_is_latecomer(const struct node *n)
 bool seeds_outlast_removal(const struct node *n)
 {
     return n->config.seeds.list && !n->config.lanes.self.index;
+}
+
+/* ---- a host that starts alone ---- */
+
+void seeds_listen_if_alone(struct node *n)
+{
+    const struct node_config *c = &n->config;
+    bool is_local = io_is_loopback(c->bind.peer ? c->bind.peer : n->advertised.peer);
+    uint32_t wait_ms = is_local ? LISTEN_LOCAL_MS : LISTEN_FIRST_MS;
+    if (c->seeds.wait_ms) wait_ms = c->seeds.wait_ms;
+    if (hosts_is_alone(n)) n->cluster.listens_until = io_now(n->io) + wait_ms * MS;
+}
+
+/* A peer that has dialled sends its map only if it has admitted this node. */
+bool seeds_is_listening(struct node *n)
+{
+    uint64_t until = n->cluster.listens_until;
+    if (until && !hosts_is_alone(n) && !ring_is_confirmed(n)) until += PEER_HANDSHAKE_NS;
+    return until && !node_due(n, until);
 }
 
 /* ---- answering a probe ---- */
@@ -380,28 +395,6 @@ static void log_failed_probe(const struct seeds *s, const char *logged)
         node_log(s->node, LOG_LEVEL_WARN, "seed %s %s", p->address, p->obstacle);
 }
 
-static void look_for_rival(struct seeds *s)
-{
-    struct node *n = s->node;
-    uint64_t lost = restored_old_cluster(n);
-    for (const struct probe *p = s->probe; p < s->probe + s->count && !s->rival; p++)
-        if (p->cluster && p->cluster != lost && p->disk != n->identity.disk) s->rival = p;
-    s->has_no_rival = !s->rival;
-    if (s->has_no_rival) return bootstrap_if_ready(n);
-    s->round_at = n->now + LOG_EVERY;
-    if (s->rival->cluster == n->identity.cluster)
-        return node_log(
-            n, LOG_LEVEL_ERROR,
-            "this recovered node does not start its cluster again, because seed %s is a member, so "
-            "this disk was set back; run `synod recover --set-aside` here, and restart",
-            s->rival->address);
-    node_log(n, LOG_LEVEL_ERROR,
-             "this recovered node does not start a cluster, because seed %s belongs to another "
-             "new one, as after a second `synod recover`; stop the node whose data you do not "
-             "want, run `synod recover --set-aside` there, and restart both",
-             s->rival->address);
-}
-
 static void round_end(struct seeds *s)
 {
     struct node *n = s->node;
@@ -415,7 +408,6 @@ static void round_end(struct seeds *s)
     uint64_t round_ns = n->now + ROUND_TIMEOUT - s->round_at; /* a member's handshake is as long */
     s->in_round = false;
     s->round_at = n->now + ROUND_PAUSE + io_random(n->io) % ROUND_PAUSE;
-    if (s->is_recovered) return look_for_rival(s);
     if (!n->identity.node && reports_two_clusters(s)) return (void)(s->through[0] = 0);
     choose_member(s);
     s->is_latecomer = is_latecomer(s);
@@ -521,10 +513,8 @@ bool seeds_start(struct node *n, char *error, size_t error_size)
     initial_layout_deinit(&layout);
     while (*at && s->count < NODE_SEEDS_MAX) {
         struct probe *p = &s->probe[s->count++];
-        size_t size = strcspn(at, ",");
         p->seeds = s;
-        snprintf(p->address, sizeof p->address, "%.*s", (int)size, at);
-        at += size + (at[size] == ',');
+        peer_probe_take_address(&at, p->address);
     }
     if (!n->config.seeds.list) return true;
     s->initial_count = n->config.seeds.initial_size ? n->config.seeds.initial_size : s->count;
@@ -536,18 +526,6 @@ bool seeds_start(struct node *n, char *error, size_t error_size)
              "and at most %d",
              NODE_SEEDS_MAX, NODE_INITIAL_NODES_MAX);
     return false;
-}
-
-bool seeds_allow_bootstrap(struct node *n)
-{
-    if (!n->cluster.seeds && n->config.seeds.list && restored_recovered_groups(n)) {
-        char unused[256]; /* The errors concern initial seeds, which this cluster does not have. */
-        (void)seeds_start(n, unused, sizeof unused);
-        if (n->cluster.seeds) n->cluster.seeds->is_recovered = true;
-        node_schedule_tick(n, 0);
-    }
-    const struct seeds *s = n->cluster.seeds;
-    return !s || !s->is_recovered || s->has_no_rival;
 }
 
 void seeds_free(struct node *n)

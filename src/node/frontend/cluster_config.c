@@ -189,6 +189,7 @@ void cluster_config_admit(struct client *c)
 static bool has_start_settings(struct node *n)
 {
     uint64_t epoch = file_edits_settings_epoch(n);
+    if (seeds_is_listening(n)) return false;
     if (!epoch || (n->ring.epoch >= epoch && all_nodes_have_epoch(n, epoch))) return true;
     return !file_edits_found_cluster(n) && node_due(n, n->lifecycle.started_at + EDIT_HOLD_NS);
 }

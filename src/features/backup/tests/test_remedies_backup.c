@@ -56,6 +56,68 @@ static void run_briefly(struct remedy *r)
     cluster_run(r->c, 20);
 }
 
+/* ---- recovered clusters ---- */
+
+/* Two hosts have been recovered, and each has served while the other was down. */
+static void recover_twice(struct remedy *r, struct pair *t)
+{
+    start(r, t, 1);
+    site_command(&t->primary, "SET k v");
+    struct restored_point point = {.time_ms = site_await_point(&t->primary), .recovery = 1};
+    struct archive archive = site_archive(&t->primary);
+    site_prepare(&t->standby, t->bucket, &t->primary, 2, 0);
+    r->c = &t->standby.c;
+    (void)cluster_restore(r->c, &archive, point);
+    for (uint32_t i = 0; i < 2; i++) {
+        r->c->member[i].config.replicas = 0;
+        r->c->member[i].config.backup_store = nullptr;
+        cluster_start(r->c, i);
+        cluster_run(r->c, 3000);
+        client_check(client_open(r->c, i), "GET k", "$1\r\nv\r\n");
+        if (!i) cluster_kill(r->c, i);
+    }
+}
+
+static void set_first_aside(struct remedy *r, struct pair *t)
+{
+    remedy_follow(r, "synod recover --set-aside");
+    cluster_kill(r->c, 0);
+    cluster_wipe(r->c, 0);
+    cluster_start(r->c, 0);
+    remedy_await_clear(r);
+    client_check(client_open(r->c, 0), "GET k", "$1\r\nv\r\n");
+    site_deinit(&t->standby);
+    site_deinit(&t->primary);
+    object_bucket_free(t->bucket);
+}
+
+REMEDY(TWO_CLUSTERS, a_recovered_host_that_returns_to_a_second_one_does_not_serve, CI)
+{
+    struct pair t;
+    recover_twice(r, &t);
+    cluster_start(r->c, 0);
+    remedy_await(r, 10);
+    assert_non_null(strstr(r->text, "does not serve"));
+    assert_false(node_is_active(r->c->member[0].node));
+    r->at = 1;
+    remedy_await(r, 10);
+    set_first_aside(r, &t);
+}
+
+REMEDY(TWO_CLUSTERS, recovered_hosts_that_meet_after_a_partition_report_each_other)
+{
+    struct pair t;
+    recover_twice(r, &t);
+    cluster_isolate(r->c, 0, true);
+    cluster_start(r->c, 0);
+    cluster_run(r->c, 5000);
+    assert_true(node_is_active(r->c->member[0].node));
+    cluster_isolate(r->c, 0, false);
+    for (r->at = 0; r->at < 2; r->at++) remedy_await(r, 10);
+    r->at = 1;
+    set_first_aside(r, &t);
+}
+
 /* ---- the primary ---- */
 
 REMEDY(BACKUP_OFF, the_nodes_are_restarted_with_a_target)

@@ -41,6 +41,10 @@
       "directory away and keep it, and start the node with an empty one. Then export the lost " \
       "writes from the old directory, and find the disk that has lost them " \
       "(docs/how-to/rescue.md#rescue-lost-writes).") \
+    X(TWO_CLUSTERS, TOLERANCE, OWN, \
+      "Keep clients away from one of them. Stop the nodes whose data you do not want, run " \
+      "`synod recover --set-aside` there, and start them. Then restart this node if it does not " \
+      "serve. If that seed is no longer yours, remove it from `seeds`, and restart this node.") \
     X(ADDRESS_UNPROVEN, TOLERANCE, OWN, \
       "If this machine is a copy, stop it (docs/how-to/recover.md#cloned-machines). Only if it " \
       "is the original at a new address, restart it with `--moved-from`. Otherwise make the " \

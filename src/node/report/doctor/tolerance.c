@@ -4,6 +4,7 @@
 #include "node/groups/forks.h"
 #include "node/groups/repair.h"
 #include "node/cluster/address.h"
+#include "node/cluster/rivals.h"
 #include "base/quantity.h"
 #include "node/cluster/sickness.h"
 #include "node/core/hosts.h"
@@ -397,9 +398,11 @@ void doctor_check_tolerance(struct diagnosis *d)
 {
     int64_t budget = doctor_info(d, "node_memory_budget");
     const char *problem = address_problem(d->node), *suspect = address_suspect(d->node);
+    const char *rival = rivals_problem(d->node);
     if (problem) doctor_add(d, FINDING_ADDRESS_UNPROVEN, SEVERITY_CRITICAL, d->self, "%s", problem);
     if (suspect) doctor_add(d, FINDING_COPY_REJECTED, SEVERITY_WARNING, d->self, "%s", suspect);
-    if (address_must_wait(d->node)) return;
+    if (rival) doctor_add(d, FINDING_TWO_CLUSTERS, SEVERITY_CRITICAL, d->self, "%s", rival);
+    if (address_must_wait(d->node) || (rival && rivals_must_wait(d->node))) return;
     if (d->node->identity.rolled_back)
         doctor_add(d, FINDING_ROLLED_BACK, SEVERITY_CRITICAL, d->self,
                    "the node does not serve, because its disk was rolled back");
