@@ -129,6 +129,7 @@ node_sources = files(
   'cluster/colocation_rules.c',
   'cluster/directory_check.c',
   'cluster/disk_rollback.c',
+  'cluster/acl_file.c',
   'cluster/file_edits.c',
   'cluster/handshake.c', 'cluster/invariants.c',
   'cluster/health.c',

@@ -141,7 +141,7 @@ struct node_callbacks {
      * be NULL. */
     void (*audit)(void *ctx, struct bytes line);
     /* Reads the ACL file into `text`, or writes it from `text` if `write` is set. Returns 0 or a
-     * negative errno. NULL: the node has no ACL file. */
+     * negative errno. After the start, a pool thread calls it. NULL: the node has no ACL file. */
     int (*users_file)(void *ctx, bool write, struct buf *text);
     /* Called when the node cannot continue, for example after a failed WAL write or when its disk
      * was replaced. Must terminate the node. The server prints the reason and calls _exit. The

@@ -1,6 +1,7 @@
 /* Edits of the ACL files of several hosts, and of one host's lanes (redis/acl/file_history.h). */
 #include "cluster.h"
 #include "base/prng.h"
+#include "node/cluster/file_edits.h"
 #include "node/core/core.h"
 #include "redis/acl/password.h"
 #include "redis/acl/file_history.h"
@@ -13,11 +14,15 @@ static struct cluster c;
 static struct client *admin[NODES];
 static bool has_lanes, has_warned;
 static char file[NODES][2048];
+static uint64_t stall_ns; /* of each access to a file */
 
 /* The lanes of a host share their file. */
 static int on_file(void *ctx, bool writes, struct buf *text)
 {
-    char *at = file[has_lanes ? 0 : ((struct member *)ctx)->host];
+    const struct member *m = ctx;
+    char *at = file[has_lanes ? 0 : m->host];
+    assert_true(!m->node || world_runs_work(c.w, m->host));
+    if (m->node) world_delay_work(c.w, m->host, stall_ns);
     if (writes)
         snprintf(at, sizeof *file, "%.*s", (int)text->size, (const char *)text->data);
     else
@@ -43,7 +48,7 @@ static void write_files(const char *text)
 
 static void start_held(bool lanes, const char *text, bool is_held)
 {
-    has_lanes = lanes, has_warned = false;
+    has_lanes = lanes, has_warned = false, stall_ns = 0;
     memset(admin, 0, sizeof admin);
     write_files(text);
     cluster_prepare(&c, lanes ? 1 : NODES, 1, 0);
@@ -250,6 +255,85 @@ TEST(a_rolling_edit_restores_no_password_that_a_command_has_replaced_by_nopass)
     call(0, "ACL SETUSER bob nopass");
     write_file(1, "user bob on >leaked"), restart(1);
     expect_user("bob", "on nopass");
+    cluster_deinit(&c);
+}
+
+TEST(a_rolling_restriction_undoes_no_command_between_the_restarts)
+{
+    const char *text = "user bob off >p1\nuser eve on >p1 ~a";
+    start(false, "user bob on >p1\nuser eve on >p1 >p2 ~*\nuser ann on >p1");
+    write_file(0, text), restart(0);
+    call(0, "ACL SETUSER bob on"), call(0, "ACL SETUSER eve >p2 ~b");
+    call(0, "ACL SETUSER ann on >p2");
+    write_file(1, text), restart(1);
+    expect_user("bob", "on >p1"), expect_user("eve", "on >p1 >p2 ~a ~b");
+    expect_user("ann", "on >p2");
+    assert_true(bytes_equal(file_edits_outdated_users(c.member[1].node), BYTES("bob, eve, ann")));
+    cluster_deinit(&c);
+}
+
+TEST(a_node_that_catches_up_with_one_edit_after_another_changes_nothing)
+{
+    const char *first = "user bob off >p1\nuser eve on >p1", *second = "user bob off >p1";
+    start(false, "user bob on >p1\nuser eve on >p1");
+    write_file(0, first), restart(0), write_file(0, second), restart(0);
+    call(0, "ACL SETUSER eve on >p2");
+    write_file(1, first), restart(1), write_file(1, second), restart(1);
+    expect_user("eve", "on >p2");
+    cluster_deinit(&c);
+}
+
+TEST(a_restriction_that_was_rolled_back_applies_again_through_any_node)
+{
+    const char *wide = "user bob on >p1 >p2 ~*", *narrow = "user bob on >p1 ~a";
+    start(false, wide);
+    write_file(0, narrow), restart(0), write_file(0, wide), restart(0);
+    expect_user("bob", "on >p1 >p2 ~*");
+    write_file(1, narrow), restart(1);
+    expect_user("bob", "on >p1 ~a");
+    assert_true(has_warned); /* that file might just as well be outdated */
+    write_file(1, wide), restart(1);
+    expect_user("bob", "on >p1 >p2 ~*");
+    assert_int_equal(file_edits_outdated_users(c.member[1].node).size, 0);
+    cluster_deinit(&c);
+}
+
+TEST(in_a_conflict_a_user_keeps_only_what_both_allow_until_acl_load)
+{
+    const char *rules = "on >p1 ~a:* %R~b &x &y +get +set +config db=0,1 maxops=5 (~s +del)";
+    SCOPED_BUF line = {};
+    start(false, "user bob on >p1\nuser eve on >p1");
+    buf_printf(&line, "user bob %s%c", rules, 0);
+    call(0, "ACL SETUSER bob ~a:* %R~b &x &y +get +set +config db=0,1 maxops=5 \"(~s +del)\"");
+    call(0, "ACL SETUSER bob reset on >p1 ~a:1 ~b ~c &y &z +get +del +config|get db=1,2");
+    call(0, "ACL DELUSER eve"), call(0, "ACL SETUSER eve on >p2");
+    write_file(0, (const char *)line.data), restart(0);
+    expect_user("bob", "on >p1 %R~b ~a:1 &y +get +config|get db=1 maxops=5");
+    expect_user("eve", nullptr);
+    assert_true(bytes_equal(file_edits_outdated_users(c.member[0].node), BYTES("bob, eve")));
+    call(0, "ACL LOAD");
+    expect_user("bob", rules);
+    assert_int_equal(file_edits_outdated_users(c.member[0].node).size, 0);
+    cluster_deinit(&c);
+}
+
+TEST(a_slow_file_delays_only_acl_load_and_acl_save)
+{
+    start(false, "user bob on >p1");
+    stall_ns = 1500 * MILLISECOND;
+    load(0, "user bob on >p2"), call(0, "ACL SAVE");
+    expect_user("bob", "on >p2");
+    cluster_run(&c, 5000);
+    stall_ns = 60000 * MILLISECOND;
+    client_sendf(admin[0], "ACL SAVE\r\nACL LOAD");
+    cluster_run(&c, 100);
+    client_check(client_open(&c, 0), "SET k 1\r\nACL SETUSER eve", "+OK\r\n+OK\r\n");
+    cluster_run(&c, 30000);
+    assert_true(bytes_glob(BYTES("-*cannot access*\n-*"), buf_bytes(&admin[0]->got), false));
+    stall_ns = 0, admin[0] = nullptr;
+    cluster_run(&c, 60000);
+    call(0, "ACL SAVE");
+    assert_non_null(strstr(file[0], "user eve"));
     cluster_deinit(&c);
 }
 

@@ -15,9 +15,7 @@
 #include <grp.h>
 #include <limits.h>
 #include <openssl/sha.h>
-#include <pthread.h>
 #include <pwd.h>
-#include <semaphore.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/prctl.h>
@@ -61,61 +59,10 @@ int security_replace_file(const char *path, struct bytes text, bool durable)
     return result ? result : rename(fresh, path) ? -errno : 0;
 }
 
-constexpr long USERS_READ_WAIT_NS = 500'000'000;
-
-struct users_read {
-    pthread_t thread;
-    sem_t done;
-    char path[PATH_MAX];
-    struct buf text;
-    int result;
-};
-
-static void *run_users_read(void *ctx)
+static bool is_stream(const char *path)
 {
-    struct users_read *r = ctx;
     struct stat file;
-    bool is_stream = !stat(r->path, &file) && !S_ISREG(file.st_mode) && !S_ISDIR(file.st_mode);
-    r->result = is_stream ? -ESPIPE : security_read_text(r->path, &r->text);
-    sem_post(&r->done);
-    return nullptr;
-}
-
-static int end_users_read(struct security *g, struct buf *text)
-{
-    struct users_read *r = g->users_read;
-    pthread_join(r->thread, nullptr);
-    int result = r->result;
-    if (text) buf_append_bytes(text, buf_bytes(&r->text));
-    buf_deinit(&r->text);
-    sem_destroy(&r->done);
-    mem_free(r);
-    g->users_read = nullptr;
-    return result;
-}
-
-/* Reads the ACL file for the event loop, which must outlast a stalled mount. It waits briefly for
- * a thread, and not at all while an earlier one is stuck. A pipe is read only at the start. */
-static int reread_users(struct security *g, struct buf *text)
-{
-    if (g->users_read && sem_trywait(&g->users_read->done)) return -ETIMEDOUT;
-    if (g->users_read) (void)end_users_read(g, nullptr);
-    struct users_read *r = mem_zalloc(sizeof *r);
-    snprintf(r->path, sizeof r->path, "%s", g->options->users_file);
-    sem_init(&r->done, 0, 0);
-    int error = pthread_create(&r->thread, nullptr, run_users_read, r);
-    if (error) {
-        mem_free(r);
-        return -error;
-    }
-    g->users_read = r;
-    struct timespec until;
-    clock_gettime(CLOCK_MONOTONIC, &until);
-    until.tv_nsec += USERS_READ_WAIT_NS;
-    until.tv_sec += until.tv_nsec / 1'000'000'000, until.tv_nsec %= 1'000'000'000;
-    while (sem_clockwait(&r->done, CLOCK_MONOTONIC, &until))
-        if (errno != EINTR) return -ETIMEDOUT;
-    return end_users_read(g, text);
+    return !stat(path, &file) && !S_ISREG(file.st_mode) && !S_ISDIR(file.st_mode);
 }
 
 /* The `user` directives of a config file act as an ACL file that cannot be written. */
@@ -125,7 +72,7 @@ static int users_file(void *ctx, bool writes, struct buf *text)
     const struct server_options *o = g->options;
     const char *path = o->users_file;
     if (writes) return path ? security_replace_file(path, buf_bytes(text), true) : -ENOENT;
-    if (path && g->has_read_users) return reread_users(g, text);
+    if (path && g->has_read_users && is_stream(path)) return -ESPIPE; /* it can be read once */
     g->has_read_users = true;
     if (path) return security_read_text(path, text);
     buf_append_bytes(text, bytes_str(o->redis.users));

@@ -30,12 +30,11 @@ struct security {
     char certified_name[OPTION_ADDRESS_MAX];
     char key_id[HOST_KEY_ID_CHARS + 1]; /* of the certificate in use */
     int64_t warned_s;
-    int64_t expiry_s;              /* host_tls_expiry_s */
-    uint32_t tls_loads;            /* as in struct node_host_info */
-    uint32_t tls_reported;         /* one more than tls_loads at the last update of that struct */
-    uint64_t revoked_epoch;        /* for access_list_revoked */
-    bool has_read_users;           /* the node has read its ACL file at its start */
-    struct users_read *users_read; /* a read of that file whose thread has not been joined */
+    int64_t expiry_s;       /* host_tls_expiry_s */
+    uint32_t tls_loads;     /* as in struct node_host_info */
+    uint32_t tls_reported;  /* one more than tls_loads at the last update of that struct */
+    uint64_t revoked_epoch; /* for access_list_revoked */
+    bool has_read_users;    /* the node has read its ACL file at its start */
 };
 
 /* Any thread may call these five functions. */

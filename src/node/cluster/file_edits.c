@@ -1,8 +1,8 @@
 #include "node/cluster/file_edits.h"
+#include "node/cluster/acl_file.h"
 #include "node/cluster/cluster.h"
 #include "node/core/hosts.h"
 #include "node/core/settings.h"
-#include "redis/acl/password.h"
 #include "node/router/router.h"
 #include "base/array.h"
 #include "base/hash.h"
@@ -13,6 +13,8 @@
 #include <stdio.h>
 
 constexpr uint64_t RETRY_NS = 1000 * MS;
+/* An edit that a slower look finds may be later than the change that caused the look. */
+constexpr uint64_t PROMPT_LOOK_NS = 500 * MS;
 
 #define KEEP_COMMENT   "#keep"
 #define DELETE_COMMENT "#delete"
@@ -24,14 +26,16 @@ struct file_contents {
 
 struct file_edits {
     struct file_contents recorded, present;
-    uint32_t version;         /* for struct file_edit; a part of the record */
-    uint32_t changed_version; /* likewise */
-    struct buf own_history;   /* likewise */
-    uint64_t looked_epoch;    /* of the map at the last look */
-    struct buf file_text;     /* of the ACL file at the start, or at the last look */
-    struct buf users_text;    /* of the pending or last edit, after without_option */
-    struct buf start_users;   /* the recorded users at the start */
-    struct buf outdated;      /* names, for file_edits_outdated_users */
+    uint32_t version;      /* for struct file_edit; a part of the record */
+    uint32_t position;     /* likewise */
+    uint64_t looked_epoch; /* of the map at the last look */
+    uint64_t look_due_at;  /* when the next or running look became due; 0: none is */
+    uint32_t look_version; /* of the cluster's history when the running look began */
+    struct acl_file file;
+    struct buf file_text;   /* of the ACL file at the start, or at the last look */
+    struct buf users_text;  /* of the pending or last edit, after without_option */
+    struct buf start_users; /* the recorded users at the start */
+    struct buf outdated;    /* names, for file_edits_outdated_users */
     bool has_checked_users;
     bool has_newer_file; /* a look has found an edit that the record lacks */
     bool has_users_file, has_record;
@@ -224,7 +228,7 @@ bool file_edits_start(struct node *n, bool founds, char *error, size_t error_siz
     e->has_checked_users = !e->has_users_file && !e->users_are_pending;
     e->founds = founds;
     if (!e->has_record && !n->ring.epoch)
-        e->version = e->changed_version = file_history_version(BYTES(""));
+        e->version = e->position = file_history_version(BYTES(""));
     if (!e->has_record && founds) buf_clear(&e->recorded.settings);
     if (!e->has_record || n->access.epoch) n->cluster.map.dirty = true;
     e->has_checked_settings = !e->present.settings.size || n->config.lanes.self.index;
@@ -238,9 +242,10 @@ void file_edits_free(struct node *n)
     struct file_edits *e = n->access.edits;
     if (!e) return;
     struct buf *all[] = {&e->recorded.users,   &e->recorded.settings, &e->present.users,
-                         &e->present.settings, &e->users_text,        &e->own_history,
-                         &e->file_text,        &e->start_users,       &e->outdated};
+                         &e->present.settings, &e->users_text,        &e->file_text,
+                         &e->start_users,      &e->outdated};
     for (size_t i = 0; i < COUNT_OF(all); i++) buf_deinit(all[i]);
+    acl_file_deinit(&e->file);
     mem_free(e);
     n->access.edits = nullptr;
 }
@@ -253,8 +258,7 @@ void file_edits_put_record(const struct node *n, struct buf *out)
     buf_blob(&record, buf_bytes(&n->access.edits->recorded.users));
     buf_blob(&record, buf_bytes(&n->access.edits->recorded.settings));
     buf_u32(&record, n->access.edits->version);
-    buf_blob(&record, buf_bytes(&n->access.edits->own_history));
-    buf_u32(&record, n->access.edits->changed_version);
+    buf_u32(&record, n->access.edits->position);
     buf_u64(out, hash64(buf_bytes(&record), n->identity.cluster));
     buf_blob(out, buf_bytes(&record));
 }
@@ -267,14 +271,12 @@ void file_edits_load_record(struct node *n, struct reader *in)
     struct reader r = reader_of(record);
     struct bytes users = reader_blob(&r), settings = reader_blob(&r);
     uint32_t version = reader_u32(&r);
-    struct bytes own_history = reader_blob(&r);
-    uint32_t changed_version = reader_u32(&r);
+    uint32_t position = reader_u32(&r);
     if (in->bad || r.bad || hash64(record, n->identity.cluster) != sum) return;
     replace(&e->recorded.users, users);
     replace(&e->recorded.settings, settings);
-    replace(&e->own_history, own_history);
     e->version = version;
-    e->changed_version = changed_version;
+    e->position = position;
     e->has_record = true;
     if (e->has_users_file) set_present_users(n, buf_bytes(&e->file_text));
     e->users_are_pending = e->has_users_file && !bytes_equal(users, buf_bytes(&e->present.users));
@@ -293,8 +295,7 @@ static struct file_edit edit_to(const struct node *n, const struct buf *text)
     /* A starting node loads its users before the cluster version. */
     bool is_early = n->ring.cluster_version && !has_history(n);
     return (struct file_edit){buf_bytes(&e->recorded.users), buf_bytes(text),
-                              buf_bytes(&e->own_history), is_early ? 0 : e->version,
-                              is_early ? 0 : e->changed_version};
+                              is_early ? 0 : e->version, is_early ? 0 : e->position};
 }
 
 /* Records that the node's file said `file`, a row, when the cluster had the users of `row`. */
@@ -305,17 +306,12 @@ static void record_users(struct node *n, struct bytes file, struct bytes row)
     bool is_changed = !bytes_equal(file, buf_bytes(&e->recorded.users));
     n->cluster.map.dirty |= is_changed || version != e->version;
     e->version = version;
-    if (is_changed || !e->changed_version) e->changed_version = version;
+    if (!version || !e->position)
+        e->position = version;
+    else if (is_changed)
+        e->position = file_history_advance(row, buf_bytes(&e->recorded.users), file, e->position);
     e->users_are_pending = false;
-    if (!is_changed) return;
-    SCOPED_BUF history = {};
-    struct users *before = users_decode(buf_bytes(&e->recorded.users)), *after = users_decode(file);
-    buf_u32(&history, 0); /* an empty list of users */
-    file_history_append(buf_bytes(&e->own_history), before, after, false, &history);
-    replace(&e->own_history, buf_bytes(&history));
-    replace(&e->recorded.users, file);
-    users_release(before);
-    users_release(after);
+    if (is_changed) replace(&e->recorded.users, file);
 }
 
 /* Returns true if this node's map has the pending edit. */
@@ -341,8 +337,9 @@ static void check_users(struct node *n, struct bytes row)
     list_outdated_users(n, row);
     if (e->outdated.size)
         node_log(n, LOG_LEVEL_WARN,
-                 "this node's ACL file is outdated for the users %.*s, which keep their later "
-                 "changes; update the file, or run ACL LOAD on this node, which applies the whole "
+                 "this node's ACL file is outdated for the users %.*s, or conflicts with a later "
+                 "change, so they may have lost access; update the file, or run ACL LOAD on this "
+                 "node, which applies the whole "
                  "file and deletes all other users",
                  (int)e->outdated.size, (const char *)e->outdated.data);
     else if (e->users_are_pending)
@@ -353,6 +350,11 @@ static void check_users(struct node *n, struct bytes row)
 struct bytes file_edits_outdated_users(const struct node *n)
 {
     return buf_bytes(&n->access.edits->outdated);
+}
+
+struct acl_file *file_edits_acl_file(struct node *n)
+{
+    return &n->access.edits->file;
 }
 
 void file_edits_note_save(struct node *n, struct bytes text)
@@ -366,28 +368,22 @@ void file_edits_note_save(struct node *n, struct bytes text)
     record_users(n, buf_bytes(&e->present.users), buf_bytes(&n->access.row));
 }
 
-/* Reads the ACL file again. Returns true if it has changed and is valid. */
-static bool read_file(struct node *n)
+/* Returns true if the text that a look has read is new and valid. */
+static bool take_text(struct file_edits *e, struct bytes text)
 {
-    struct file_edits *e = n->access.edits;
-    SCOPED_BUF file = {}, text = {}, row = {};
-    if (n->config.callbacks.users_file(n->config.callbacks.ctx, false, &file)) return false;
-    password_hash_file(buf_bytes(&file), &text);
-    if (bytes_equal(buf_bytes(&text), buf_bytes(&e->file_text))) return false;
-    load_onto(BYTES(""), buf_bytes(&text), &row);
-    if (row.size) replace(&e->file_text, buf_bytes(&text));
+    SCOPED_BUF row = {};
+    if (bytes_equal(text, buf_bytes(&e->file_text))) return false;
+    load_onto(BYTES(""), text, &row);
+    if (row.size) replace(&e->file_text, text);
     return row.size;
 }
 
-static void look_at_file(struct node *n)
+static void settle_file(struct node *n)
 {
     struct file_edits *e = n->access.edits;
     SCOPED_BUF text = {}, file = {}, settled = {};
     struct bytes row = buf_bytes(&n->access.row);
     bool was_pending = e->users_are_pending;
-    e->looked_epoch = n->ring.epoch;
-    if (was_pending && !e->has_warned) return;
-    e->has_newer_file |= e->has_users_file && read_file(n);
     if (!e->has_newer_file && !was_pending) record_users(n, buf_bytes(&e->recorded.users), row);
     if (!e->has_newer_file) return;
     without_option(n, buf_bytes(&e->file_text), &text);
@@ -396,11 +392,11 @@ static void look_at_file(struct node *n)
     struct file_edit edit = edit_to(n, &text);
     if (!file_history_settle_edit(row, &edit, &settled)) return;
     bool is_settled = bytes_equal(buf_bytes(&settled), buf_bytes(&file));
-    uint32_t changed_version = e->changed_version;
+    uint32_t position = e->position;
     /* ACL LOAD of a corrected file ends an edit that group 0 rejects. */
     if (is_settled || !was_pending) record_users(n, buf_bytes(&settled), row);
     if (!is_settled) {
-        e->changed_version = changed_version; /* the rest of the edit is as old as it was */
+        e->position = position; /* the rest of the edit is as old as it was */
         return;
     }
     e->has_newer_file = false;
@@ -409,12 +405,39 @@ static void look_at_file(struct node *n)
     if (was_pending) refresh_users(n);
 }
 
+static void on_looked(struct node *n, void *, int result, struct bytes text)
+{
+    struct file_edits *e = n->access.edits;
+    bool is_prompt = n->now - e->look_due_at <= PROMPT_LOOK_NS;
+    e->look_due_at = 0;
+    if (!is_prompt && e->version) e->version = file_history_version(buf_bytes(&n->access.row));
+    e->has_newer_file |= !result && take_text(e, text);
+    settle_file(n);
+    /* The next look judges the changes that have arrived during this one. */
+    if (is_prompt && e->version > e->look_version) e->version = e->look_version;
+}
+
+static void look_at_file(struct node *n)
+{
+    struct file_edits *e = n->access.edits;
+    bool awaits_edit = e->users_are_pending && !e->has_warned;
+    if (e->has_users_file && !awaits_edit) {
+        if (!e->look_due_at) e->look_due_at = n->now;
+        if (e->file.done) return;
+        e->look_version = file_history_version(buf_bytes(&n->access.row));
+        acl_file_try(n, &e->file, nullptr, on_looked, nullptr);
+    } else if (!awaits_edit) {
+        settle_file(n);
+    }
+    e->looked_epoch = n->ring.epoch;
+}
+
 static void apply_pending_edit(const struct node *n, struct bytes row, struct users *all)
 {
-    SCOPED_BUF error = {};
+    SCOPED_BUF error = {}, events = {};
     struct file_edit edit = edit_to(n, &n->access.edits->users_text);
     /* After a failure, group 0 reports the same error. The deletions have been applied. */
-    (void)file_history_apply_edit(row, &edit, all, &error);
+    (void)file_history_apply_edit(row, &edit, all, &events, &error);
 }
 
 static void end_edit(struct node *n, struct bytes row)
@@ -493,16 +516,15 @@ static void send_early_change(struct node *n)
 static void send_users(struct node *n)
 {
     const struct file_edits *e = n->access.edits;
-    char version[REPLY_I64_MAX], changed[REPLY_I64_MAX];
+    char version[REPLY_I64_MAX], position[REPLY_I64_MAX];
     if (!has_history(n)) return send_early_change(n);
     struct bytes words[] = {BYTES("users"),
                             n->access.epoch ? BYTES("") : buf_bytes(&n->access.row),
                             BYTES("edit"),
                             buf_bytes(&e->recorded.users),
                             buf_bytes(&e->users_text),
-                            buf_bytes(&e->own_history),
                             bytes_of(version, reply_format_i64(version, e->version)),
-                            bytes_of(changed, reply_format_i64(changed, e->changed_version))};
+                            bytes_of(position, reply_format_i64(position, e->position))};
     n->access.edits->is_sending = true;
     router_send_args(n, 0, "synod|map", words, COUNT_OF(words), on_users_reply, n);
 }

@@ -21,6 +21,7 @@
 /* ACL SAVE ends the file with this and the hashes of `default`, if those are from requirepass. */
 #define FILE_EDITS_OPTION_COMMENT "#from-requirepass"
 
+struct acl_file;
 struct node;
 struct users;
 
@@ -48,6 +49,8 @@ void file_edits_load_record(struct node *n, struct reader *in);
  * CONFIG SET removes it, so that the value outlasts the file's line. */
 void file_edits_put_origin(struct buf *list, struct parameter p);
 
+/* Returns the access to the ACL file, which ACL LOAD and ACL SAVE share with the looks. */
+[[nodiscard]] struct acl_file *file_edits_acl_file(struct node *n);
 /* Notes that ACL SAVE has written this text, which is therefore no edit. */
 void file_edits_note_save(struct node *n, struct bytes text);
 /* Returns the names of the users whose lines were outdated at this node's start, and still are. */

@@ -6,7 +6,6 @@
 #include "redis/command/unsupported.h"
 #include "base/array.h"
 #include "base/mem.h"
-#include "base/input.h"
 #include "node/cluster/file_edits.h"
 
 #include <openssl/rand.h>
@@ -82,7 +81,7 @@ static void deluser(struct local_context *l)
 
 /* ---- the ACL file ---- */
 
-static void warn_of_unknown_rules(struct node *n, struct bytes text)
+void acl_warn_of_unknown_rules(struct node *n, struct bytes text)
 {
     for (size_t from = 0, at = 0, number = 1; from < text.size; at++) {
         if (at < text.size && text.data[at] != '\n') continue;
@@ -105,7 +104,7 @@ int acl_read_file(struct node *n, struct buf *text)
     SCOPED_BUF file = {0};
     int result = n->config.callbacks.users_file(n->config.callbacks.ctx, false, &file);
     password_hash_file(buf_bytes(&file), text);
-    warn_of_unknown_rules(n, buf_bytes(text));
+    acl_warn_of_unknown_rules(n, buf_bytes(text));
     return result;
 }
 
@@ -115,7 +114,7 @@ static void put_line(const struct user *u, struct buf *out)
     user_describe(u, out);
 }
 
-static int write_file(struct node *n, struct buf *text)
+void acl_put_file(const struct node *n, struct buf *text)
 {
     const struct users *all = n->access.users;
     for (uint32_t i = 0; i < all->count; i++) {
@@ -130,26 +129,18 @@ static int write_file(struct node *n, struct buf *text)
         buf_u8(text, '\n');
     }
     users_release(stored);
-    return n->config.callbacks.users_file(n->config.callbacks.ctx, true, text);
 }
 
 /* ACL LOAD, or ACL SAVE if the handler's variant is set. */
 static void load_or_save(struct local_context *l)
 {
-    SCOPED_BUF text = {0};
     if (!l->n->config.callbacks.users_file)
         return reply_error(l->out,
                            "ERR this node was started without --aclfile, so there is no file to "
                            "load or save; users are stored durably in the cluster without one");
-    int result = (l->handler->variant ? write_file : acl_read_file)(l->n, &text);
-    if (!result && l->handler->variant) file_edits_note_save(l->n, buf_bytes(&text));
-    if (result)
-        reply_errorf(l->out, "ERR cannot access the file given by --aclfile: %s",
-                     input_error(result));
-    else if (l->handler->variant)
-        reply_ok(l->out);
-    else
-        change_users(l, "load", (struct bytes[]){buf_bytes(&text)}, 1);
+    if (l->handler->variant) return cluster_config_save_file(l);
+    cluster_config_load_file(
+        l, (struct bytes[]){BYTES("users"), acl_first_row(l->n), BYTES("load")}, 3);
 }
 
 /* ---- queries ---- */

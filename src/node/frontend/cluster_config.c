@@ -10,16 +10,27 @@
  *
  * The arguments of a pending request are those of the command for group 0.
  *
+ * ACL LOAD reads its file before each attempt, and ACL SAVE only writes it. Their requests stay in
+ * the list meanwhile, so that they time out if the file's mount stalls.
+ *
  * FEED CREATE and FEED DROP take effect in steps. Group 0 accepts them with the id of the feed. The
  * request then only polls that feed, and never repeats its change. */
 #include "node/frontend/server_commands.h"
+#include "base/input.h"
+#include "node/cluster/acl_file.h"
 #include "node/cluster/file_edits.h"
 #include "node/core/rtt.h"
+#include "base/array.h"
+
+#include <errno.h>
 
 #define RETRY_DELAY_NS      (20 * MS)
 #define STEP_TIMEOUT_MIN_NS (500 * MS)
 #define HOLD_NS             (1000 * MS) /* see cluster_config_admit */
 #define EDIT_HOLD_NS        (3000 * MS) /* see has_start_settings */
+
+/* Values of task.setting.command, compared by their addresses. */
+static const char LOAD_FILE[] = "load", SAVE_FILE[] = "save";
 
 static void finish(struct request *r)
 {
@@ -66,16 +77,20 @@ static void on_reply_without_epoch(void *ctx, struct parsed_reply got)
     node_schedule_tick(r->node, 0);
 }
 
+static uint64_t step_timeout_ns(struct request *r)
+{
+    uint64_t least = STEP_TIMEOUT_MIN_NS + node_cluster_allowance(r->node);
+    return deadline_left_ns(request_deadline(r), r->node->now, least);
+}
+
 static void send_step(struct request *r)
 {
     char text[REPLY_I64_MAX], name[COMMAND_NAME_MAX];
     struct bytes epoch = BYTES("epoch");
     struct bytes id = bytes_of(text, reply_format_i64(text, r->task.setting.feed));
-    uint64_t now = r->node->now;
-    uint64_t least = STEP_TIMEOUT_MIN_NS + node_cluster_allowance(r->node);
-    uint64_t timeout = deadline_left_ns(request_deadline(r), now, least);
-    struct router_command step = {r->task.setting.command, r->args.v, r->args.count, on_reply, r,
-                                  .timeout_ns = timeout};
+    struct router_command step = {
+        r->task.setting.command,         r->args.v, r->args.count, on_reply, r,
+        .timeout_ns = step_timeout_ns(r)};
     if (r->task.setting.feed) {
         step.name = "synod|feed-await";
         step.arg = &id;
@@ -95,6 +110,59 @@ static void send_step(struct request *r)
         step.follow_epoch = r->caller.follow_epoch;
     }
     router_send(r->node, 0, &step);
+}
+
+/* An earlier attempt of ACL LOAD may have taken effect. */
+static void fail_file_step(struct request *r, int error)
+{
+    if (r->task.setting.retry_at || (error == -ETIMEDOUT && r->task.setting.command == SAVE_FILE))
+        reply_failf(
+            REQUEST_REPLY(r), FAILURE_UNKNOWN,
+            "cannot access the file given by --aclfile: %s; the command may still take effect",
+            input_error(error));
+    else
+        reply_failf(REQUEST_REPLY(r), FAILURE_UNAVAILABLE,
+                    "cannot access the file given by --aclfile: %s", input_error(error));
+    finish(r);
+}
+
+static void on_file_read(struct node *n, void *ctx, int result, struct bytes text)
+{
+    struct request *r = ctx;
+    if (!r) return;
+    if (result) return fail_file_step(r, result);
+    acl_warn_of_unknown_rules(n, text);
+    struct bytes args[] = {r->args.v[0], r->args.v[1], r->args.v[2], text};
+    list_remove(&r->link);
+    router_send(n, 0,
+                &(struct router_command){"synod|map", args, COUNT_OF(args), on_reply, r,
+                                         .timeout_ns = step_timeout_ns(r)});
+}
+
+static void on_file_written(struct node *n, void *ctx, int result, struct bytes text)
+{
+    struct request *r = ctx;
+    if (!result) file_edits_note_save(n, text);
+    if (!r) return;
+    if (result) return fail_file_step(r, result);
+    reply_ok(REQUEST_REPLY(r));
+    finish(r);
+}
+
+static void continue_file_step(struct request *r)
+{
+    struct node *n = r->node;
+    struct acl_file *file = file_edits_acl_file(n);
+    SCOPED_BUF text = {};
+    if (!file->done && r->task.setting.command == LOAD_FILE) {
+        acl_file_try(n, file, nullptr, on_file_read, r);
+    } else if (!file->done) {
+        acl_put_file(n, &text);
+        acl_file_try(n, file, &(struct bytes){text.data, text.size}, on_file_written, r);
+    }
+    if (!node_due(n, request_deadline(r).at)) return;
+    if (file->ctx == r) file->ctx = nullptr;
+    fail_file_step(r, -ETIMEDOUT);
 }
 
 static struct request *begin_change(struct client *c, const struct command *cmd,
@@ -136,6 +204,21 @@ void cluster_config_send_plain(struct local_context *l, const char *name, struct
                                uint32_t count)
 {
     send_change(l, name, &(struct cmd_args){args, count}, true);
+}
+
+void cluster_config_load_file(struct local_context *l, struct bytes *args, uint32_t count)
+{
+    send_change(l, LOAD_FILE, &(struct cmd_args){args, count}, false);
+}
+
+void cluster_config_save_file(struct local_context *l)
+{
+    if (l->c->last_command != l->cmd || l->c->session)
+        return reply_error(
+            l->out, "ERR ACL SAVE cannot run inside a transaction; send the command on its own");
+    struct request *r = begin_change(l->c, l->cmd, l->a);
+    r->task.setting.command = SAVE_FILE;
+    r->frontend.purpose = PURPOSE_NONE; /* the connection must not outlast its user's rights */
 }
 
 /* A leader that is only paused could use the old rules until it is replaced. The wait is bounded,
@@ -212,6 +295,10 @@ void cluster_config_end_iteration(struct node *n)
     LIST_FOR_EACH_SAFE (struct request, r, &n->frontend.setting_changes, link) {
         if (!r->task.setting.epoch) {
             if (!node_due(n, r->task.setting.retry_at) || request_turn(r) == ORDER_WAIT) continue;
+            if (r->task.setting.command == LOAD_FILE || r->task.setting.command == SAVE_FILE) {
+                continue_file_step(r);
+                continue;
+            }
             list_remove(&r->link);
             send_step(r);
         } else if (all_nodes_have_epoch(n, r->task.setting.epoch)) {

@@ -107,6 +107,16 @@ static inline void cluster_config_change(struct local_context *l, struct bytes *
     cluster_config_send(l, "synod|map", args, count);
 }
 
+/* Like cluster_config_change, but `args` lacks the last argument: the text of the ACL file, which
+ * each attempt reads. */
+void cluster_config_load_file(struct local_context *l, struct bytes *args, uint32_t count);
+/* Writes the ACL file after the client's earlier commands, and then replies. */
+void cluster_config_save_file(struct local_context *l);
+
+/* Appends the node's users as the text of an ACL file. */
+void acl_put_file(const struct node *n, struct buf *text);
+/* Logs the rules of an ACL file that have no effect. */
+void acl_warn_of_unknown_rules(struct node *n, struct bytes text);
 /* Appends the ACL rules that make `password` a user's only one. An empty password removes it. */
 void acl_put_password_rules(struct bytes password, struct buf *rules);
 /* Returns the users with which a change starts if the cluster map has no users yet. */

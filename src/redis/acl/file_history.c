@@ -1,5 +1,6 @@
 #include "redis/acl/file_history.h"
 #include "base/hash.h"
+#include "redis/acl/overlap.h"
 
 constexpr size_t LOSS_BYTES = 12;
 constexpr size_t NAMES_BYTES_MAX = 100;
@@ -7,7 +8,8 @@ constexpr size_t NAMES_BYTES_MAX = 100;
 constexpr uint32_t BY_COMMAND = UINT32_MAX;
 
 enum part : uint8_t { PART_STATE, PART_PASSWORDS, PART_RIGHTS, PART_LINE, PART_ONE_PASSWORD };
-enum event : uint8_t { EVENT_FILE_GAVE = 1, EVENT_COMMAND_TOOK };
+/* The history stores these like losses, under digests of their own. */
+enum event : uint8_t { EVENT_VALUE_GIVEN = 1, EVENT_PART_GIVEN, EVENT_CONFLICT, EVENT_LOAD };
 
 /* ---- digests ---- */
 
@@ -54,15 +56,29 @@ static uint64_t digest_of(const struct user *u, enum part part)
     return digest_with(u, part, buf_bytes(&value));
 }
 
-static uint64_t event_of(const struct user *u, enum part part, enum event event)
+/* Returns the digest of a part of `u`, or of its absence if `u` is nullptr. `named` has its name.
+ */
+static uint64_t value_of(const struct user *named, const struct user *u, enum part part)
 {
-    return hash_mix(digest_of(u, part) + event);
+    return u ? digest_of(u, part) : digest_with(named, part, BYTES("absent"));
 }
 
-/* A user loses this value when it is created. */
-static uint64_t absence_of(const struct user *u)
+static uint64_t event_of(uint64_t digest, enum event event)
 {
-    return digest_with(u, PART_LINE, BYTES("absent"));
+    return hash_mix(digest + event);
+}
+
+static uint64_t part_given(const struct user *named, enum part part)
+{
+    return event_of(value_of(named, nullptr, part), EVENT_PART_GIVEN);
+}
+
+/* The mark of a conflict that has left the user as `u`. Any later change hides it. */
+static uint64_t conflict_of(const struct user *named, const struct user *u)
+{
+    uint64_t sum = 0;
+    for (enum part part = 0; part < PART_LINE; part++) sum += value_of(named, u, part);
+    return event_of(sum, EVENT_CONFLICT);
 }
 
 /* Either user may be nullptr. */
@@ -112,6 +128,21 @@ static uint32_t password_lost_at(const struct history *h, const struct user *u, 
     return lost_at(h, digest_with(u, PART_ONE_PASSWORD, password_at(u, i)));
 }
 
+/* Returns the version at which a file last gave the part the value that `line` has, or 0. */
+static uint32_t given_at(const struct history *h, const struct user *named, const struct user *line,
+                         enum part part)
+{
+    return lost_at(h, event_of(value_of(named, line, part), EVENT_VALUE_GIVEN));
+}
+
+/* Likewise, but returns 0 if a file has given the part another value since. */
+static uint32_t last_given_at(const struct history *h, const struct user *named,
+                              const struct user *line, enum part part)
+{
+    uint32_t version = given_at(h, named, line, part);
+    return version == lost_at(h, part_given(named, part)) ? version : 0;
+}
+
 uint32_t file_history_version(struct bytes row)
 {
     return history_of(row).version;
@@ -138,15 +169,32 @@ static void put_losses(const struct user *before, const struct user *after, uint
     }
 }
 
-/* Either user may be nullptr. */
-static void put_events(const struct user *before, const struct user *after, uint32_t version,
-                       bool is_command, struct buf *losses)
+static void put_given(const struct user *named, const struct user *line, enum part part,
+                      struct buf *events)
 {
-    const struct user *u = is_command ? before : after;
-    for (enum part part = 0; u && part < PART_LINE; part++)
-        if (!have_same_part(before, after, part) && !(is_command && part == PART_PASSWORDS))
-            put_loss(losses, event_of(u, part, is_command ? EVENT_COMMAND_TOOK : EVENT_FILE_GAVE),
-                     version);
+    buf_u64(events, event_of(value_of(named, line, part), EVENT_VALUE_GIVEN));
+    buf_u64(events, part_given(named, part));
+}
+
+void file_history_note_load(struct bytes row, const struct users *before, const struct users *after,
+                            struct buf *events)
+{
+    struct history h = history_of(row);
+    history_index(&h);
+    for (uint32_t i = 0; i < after->count; i++) {
+        const struct user *u = after->user[i], *was = users_find(before, bytes_str(u->name));
+        /* The file may lack a line for `default`. */
+        for (enum part part = 0; part <= PART_LINE; part++)
+            if (!have_same_part(was, u, part) || (i && !last_given_at(&h, u, u, part)))
+                put_given(u, u, part, events);
+    }
+    for (uint32_t i = 1; i < before->count; i++) {
+        if (users_find(after, bytes_str(before->user[i]->name))) continue;
+        for (enum part part = 0; part <= PART_LINE; part++)
+            put_given(before->user[i], nullptr, part, events);
+    }
+    buf_u64(events, event_of(0, EVENT_LOAD));
+    map_deinit(&h.by_digest);
 }
 
 /* Appends the losses that no later one repeats, and returns the horizon that they have. */
@@ -167,22 +215,20 @@ static uint32_t keep_newest_losses(const struct history *h, struct buf *kept)
 }
 
 void file_history_append(struct bytes row, const struct users *before, const struct users *after,
-                         bool is_command, struct buf *out)
+                         bool is_command, struct bytes events, struct buf *out)
 {
     struct history h = history_of(row);
     SCOPED_BUF losses = buf_copy(h.losses), kept = {};
     h.version += h.version < BY_COMMAND - 1;
     for (uint32_t i = 0; i < before->count; i++) {
         const struct user *u = before->user[i], *now = users_find(after, bytes_str(u->name));
-        if (users_have_same_rules(u, now)) continue;
-        put_events(u, now, h.version, is_command, &losses);
-        put_losses(u, now, h.version, is_command, &losses);
+        if (!users_have_same_rules(u, now)) put_losses(u, now, h.version, is_command, &losses);
     }
-    for (uint32_t i = 0; i < after->count; i++) {
-        if (users_find(before, bytes_str(after->user[i]->name))) continue;
-        put_events(nullptr, after->user[i], h.version, is_command, &losses);
-        put_loss(&losses, absence_of(after->user[i]), h.version);
-    }
+    for (uint32_t i = 0; i < after->count; i++)
+        if (!users_find(before, bytes_str(after->user[i]->name)))
+            put_loss(&losses, value_of(after->user[i], nullptr, PART_LINE), h.version);
+    for (struct reader r = reader_of(events); reader_remaining(&r);)
+        put_loss(&losses, reader_u64(&r), h.version);
     h.losses = buf_bytes(&losses);
     history_index(&h);
     buf_u32(out, 0);
@@ -192,65 +238,16 @@ void file_history_append(struct bytes row, const struct users *before, const str
     map_deinit(&h.by_digest);
 }
 
-/* ---- comparing rights; these functions return false if in doubt ---- */
-
-static bool has_pattern(struct bytes list, uint8_t access, struct bytes pattern)
-{
-    for (struct reader r = reader_of(list); reader_remaining(&r);) {
-        uint8_t flags = reader_u8(&r);
-        struct bytes wider = reader_blob(&r), own = pattern;
-        if (flags & USER_PREFIX && wider.size && own.size >= wider.size) own.size = --wider.size;
-        if (!(access & ~flags) && bytes_equal(own, wider)) return true;
-    }
-    return false;
-}
-
-/* `granted` is the access that needs no pattern. */
-static bool has_patterns(const struct buf *list, uint8_t granted, const struct buf *wanted)
-{
-    for (struct reader r = reader_of(buf_bytes(wanted)); reader_remaining(&r);) {
-        uint8_t access = reader_u8(&r) & ~USER_PREFIX;
-        struct bytes pattern = reader_blob(&r);
-        if (!(granted && !(access & ~granted)) && !has_pattern(buf_bytes(list), access, pattern))
-            return false;
-    }
-    return true;
-}
-
-static bool selector_covers(const struct selector *a, const struct selector *b)
-{
-    for (size_t i = 0; i < USER_COMMANDS_MAX / 64; i++)
-        if (b->commands[i] & ~a->commands[i]) return false;
-    return !(b->databases & ~a->databases) && !(b->all_keys_access & ~a->all_keys_access) &&
-           (!b->first_args.size ||
-            bytes_equal(buf_bytes(&a->first_args), buf_bytes(&b->first_args))) &&
-           has_patterns(&a->keys, a->all_keys_access, &b->keys) &&
-           (a->all_channels || (!b->all_channels && has_patterns(&a->channels, 0, &b->channels)));
-}
-
-/* Returns true if `a` may do all that `b` may. */
-static bool covers(const struct user *a, const struct user *b)
-{
-    for (uint32_t i = 0; i < b->selectors; i++) {
-        bool is_covered = false;
-        for (uint32_t k = 0; k < a->selectors; k++)
-            is_covered |= selector_covers(&a->selector[k], &b->selector[i]);
-        if (!is_covered) return false;
-    }
-    return a->audit == b->audit && a->clients_max == b->clients_max && a->ops_max == b->ops_max &&
-           a->bytes_max == b->bytes_max;
-}
-
 /* ---- edits ---- */
 
 struct edit {
-    struct history cluster, own;
-    uint32_t version, changed_version;
+    struct history cluster;
+    uint32_t version, position;
     struct users *former, *present;
     uint32_t first; /* 1 if the present file has no line for `default`, and otherwise 0 */
-    /* The user in question: its former line, its present line, and the cluster's user. The first
-     * and the last may be nullptr. */
-    const struct user *before, *after, *user;
+    /* The user in question: its former line, its present line, and the cluster's user. Each may be
+     * nullptr, except `named`, which is one of the lines. */
+    const struct user *before, *after, *user, *named;
 };
 
 /* Call edit_end also after a failure. */
@@ -258,11 +255,9 @@ static bool edit_begin(struct edit *e, struct bytes row, const struct file_edit 
                        struct buf *error)
 {
     struct map named = {};
-    *e = (struct edit){
-        history_of(row),       history_of(from->own_history), from->version,
-        from->changed_version, users_decode(from->before),    users_decode(BYTES(""))};
+    *e = (struct edit){history_of(row), from->version, from->position, users_decode(from->before),
+                       users_decode(BYTES(""))};
     history_index(&e->cluster);
-    history_index(&e->own);
     bool good = users_load_lines(e->present, from->after, &named, error);
     e->first = !map_get(&named, e->present->user[0]->id);
     map_deinit(&named);
@@ -272,7 +267,6 @@ static bool edit_begin(struct edit *e, struct bytes row, const struct file_edit 
 static void edit_end(struct edit *e)
 {
     map_deinit(&e->cluster.by_digest);
-    map_deinit(&e->own.by_digest);
     users_release(e->former);
     users_release(e->present);
 }
@@ -280,10 +274,19 @@ static void edit_end(struct edit *e)
 /* Returns true if the line has been edited. */
 static bool select_line(struct edit *e, uint32_t index, const struct users *all)
 {
-    e->after = e->present->user[index];
+    e->named = e->after = e->present->user[index];
     e->before = users_find(e->former, bytes_str(e->after->name));
     e->user = users_find(all, bytes_str(e->after->name));
     return !users_have_same_rules(e->before, e->after);
+}
+
+/* Returns true if this line of the former file has been removed. */
+static bool select_former_line(struct edit *e, uint32_t index, const struct users *all)
+{
+    e->named = e->before = e->former->user[index];
+    e->after = users_find(e->present, bytes_str(e->before->name));
+    e->user = users_find(all, bytes_str(e->before->name));
+    return !e->after;
 }
 
 static bool lacks_history(const struct edit *e)
@@ -291,38 +294,31 @@ static bool lacks_history(const struct edit *e)
     return e->version < e->cluster.horizon;
 }
 
-static bool is_superseded(const struct edit *e, const struct user *line, enum part part)
+static bool was_lost_after(const struct edit *e, enum part part, uint32_t version)
 {
-    return lost_at(&e->cluster, digest_of(line, part)) > e->version;
+    return lost_at(&e->cluster, value_of(e->named, e->after, part)) > version;
 }
 
-static bool may_follow_edit(const struct edit *e, enum part part, enum event event)
-{
-    return lost_at(&e->cluster, event_of(e->after, part, event)) > e->changed_version;
-}
+enum verdict : uint8_t { VERDICT_KEEP, VERDICT_APPLY, VERDICT_CONFLICT };
 
-/* Returns true if the edit may have been made before the node's last look, and overridden since. */
-static bool may_be_stale(const struct edit *e, enum part part)
+/* The rule of file_history.h. */
+static enum verdict judge(const struct edit *e, enum part part)
 {
-    bool may_widen = part == PART_RIGHTS ? !covers(e->user, e->after) : e->after->on;
-    bool may_be_forgotten = e->changed_version < e->cluster.horizon && part != PART_PASSWORDS &&
-                            !have_same_part(e->before, e->user, part);
-    return may_follow_edit(e, part, EVENT_FILE_GAVE) ||
-           (may_widen && (may_be_forgotten || may_follow_edit(e, part, EVENT_COMMAND_TOOK)));
-}
-
-static bool may_replace(const struct edit *e, enum part part)
-{
-    return !have_same_part(e->before, e->after, part) && !is_superseded(e, e->after, part) &&
-           !may_be_stale(e, part) &&
-           (!lacks_history(e) || have_same_part(e->before, e->user, part));
+    if (have_same_part(e->before, e->after, part)) return VERDICT_KEEP;
+    if (last_given_at(&e->cluster, e->named, e->after, part) > e->position) return VERDICT_KEEP;
+    uint64_t value = value_of(e->named, e->user, part);
+    if (value == value_of(e->named, e->after, part)) return VERDICT_APPLY;
+    bool may_be_forgotten =
+        part == PART_PASSWORDS ? lacks_history(e) : e->position < e->cluster.horizon;
+    if (may_be_forgotten && value != value_of(e->named, e->before, part)) return VERDICT_CONFLICT;
+    return was_lost_after(e, part, e->position) ? VERDICT_CONFLICT : VERDICT_APPLY;
 }
 
 static bool may_return(const struct edit *e, size_t password)
 {
-    uint32_t lost = password_lost_at(&e->cluster, e->after, password);
     if (has_password(e->before, password_at(e->after, password))) return false; /* not edited */
-    return !lost || (lost <= e->version && password_lost_at(&e->own, e->after, password));
+    if (lacks_history(e) && !have_same_part(e->before, e->user, PART_PASSWORDS)) return false;
+    return password_lost_at(&e->cluster, e->after, password) <= e->position;
 }
 
 static void add_password(struct user *to, struct bytes password)
@@ -355,7 +351,7 @@ static bool can_log_in(const struct user *u)
 }
 
 /* Sets the user's passwords, except those that have left its line. */
-static void keep_passwords(const struct edit *e, struct user *to)
+static void keep_passwords(const struct edit *e, enum verdict verdict, struct user *to)
 {
     to->nopass = false;
     buf_clear(&to->hashes);
@@ -367,10 +363,15 @@ static void keep_passwords(const struct edit *e, struct user *to)
     if (can_log_in(to) || !can_log_in(e->user) || !can_log_in(e->after)) return;
     /* A refused edit must not lock the user out. Its password is safer than `nopass`, unless the
      * cluster has had that edit already. For `default`, `nopass` may stand for `requirepass`. */
-    bool is_stale = is_superseded(e, e->after, PART_PASSWORDS) ||
-                    may_follow_edit(e, PART_PASSWORDS, EVENT_FILE_GAVE);
-    const struct user *kept = e->user->nopass && !is_stale ? e->after : e->user;
+    const struct user *kept = e->user->nopass && verdict == VERDICT_APPLY ? e->after : e->user;
     for (size_t i = 0; i < password_count(kept); i++) add_password(to, password_at(kept, i));
+}
+
+static bool reset_user(struct users *all, const struct user *named, struct bytes rules,
+                       struct buf *error)
+{
+    return users_set(all, bytes_str(named->name), BYTES("reset"), error) &&
+           users_set(all, bytes_str(named->name), rules, error);
 }
 
 /* `with` may share its memory with the user that it replaces. */
@@ -378,46 +379,122 @@ static bool replace_user(struct users *all, const struct user *with, struct buf 
 {
     SCOPED_BUF rules = {};
     user_describe(with, &rules);
-    return users_set(all, bytes_str(with->name), BYTES("reset"), error) &&
-           users_set(all, bytes_str(with->name), buf_bytes(&rules), error);
+    return reset_user(all, with, buf_bytes(&rules), error);
 }
 
-static bool apply_line(const struct edit *e, struct users *all, struct buf *error)
+static void describe_login(const struct edit *e, const enum verdict *verdict, struct buf *rules)
 {
-    if (!e->user && (e->before || lacks_history(e) || is_superseded(e, e->after, PART_LINE)))
-        return true;
-    bool disables = !e->after->on && !have_same_part(e->before, e->after, PART_STATE);
-    struct user result = *(!e->user || may_replace(e, PART_RIGHTS) ? e->after : e->user);
-    result.on = (!e->user || disables || may_replace(e, PART_STATE) ? e->after : e->user)->on;
+    struct user login = {};
+    bool on = verdict[PART_STATE] == VERDICT_KEEP    ? e->user->on
+              : verdict[PART_STATE] == VERDICT_APPLY ? e->after->on
+                                                     : e->user->on && e->after->on;
+    if (verdict[PART_PASSWORDS] == VERDICT_KEEP)
+        for (size_t i = 0; i < password_count(e->user); i++)
+            add_password(&login, password_at(e->user, i));
+    else if (!take_passwords(e, &login))
+        keep_passwords(e, verdict[PART_PASSWORDS], &login);
+    buf_printf(rules, " %s %s", on ? "on" : "off", login.nopass ? "nopass" : "resetpass");
+    for (size_t at = 0; at < login.hashes.size; at += USER_HASH_SIZE)
+        buf_printf(rules, " #%.*s", USER_HASH_SIZE, login.hashes.data + at);
+    buf_deinit(&login.hashes);
+}
+
+static bool change_user(const struct edit *e, struct users *all, struct buf *events,
+                        struct buf *error)
+{
+    SCOPED_BUF rules = {};
+    enum verdict verdict[PART_LINE + 1];
+    uint64_t was[PART_LINE + 1];
+    for (enum part part = 0; part <= PART_LINE; part++)
+        verdict[part] = judge(e, part), was[part] = digest_of(e->user, part);
+    const struct user *source = verdict[PART_RIGHTS] == VERDICT_APPLY ? e->after : e->user;
+    overlap_describe(source, verdict[PART_RIGHTS] == VERDICT_CONFLICT ? e->after : source, &rules);
+    describe_login(e, verdict, &rules);
+    if (!reset_user(all, e->after, buf_bytes(&rules), error)) return false;
+
+    const struct user *result = users_find(all, bytes_str(e->after->name));
+    for (enum part part = 0; part <= PART_LINE; part++) {
+        bool has_changed = digest_of(result, part) != was[part];
+        if (has_changed ||
+            (verdict[part] == VERDICT_APPLY && have_same_part(result, e->after, part)))
+            put_given(e->after, e->after, part, events);
+        if (has_changed && verdict[part] == VERDICT_CONFLICT)
+            buf_u64(events, conflict_of(result, result));
+    }
+    return true;
+}
+
+static bool create_user(const struct edit *e, struct users *all, struct buf *events,
+                        struct buf *error)
+{
+    if (e->before || lacks_history(e) || judge(e, PART_LINE) == VERDICT_KEEP) return true;
+    struct user result = *e->after;
     result.nopass = false, result.hashes = (struct buf){};
-    bool takes = (!e->user || may_replace(e, PART_PASSWORDS)) && take_passwords(e, &result);
-    if (!takes && e->user) keep_passwords(e, &result);
-    bool good = (!takes && !e->user) || replace_user(all, &result, error);
+    bool creates = take_passwords(e, &result), good = !creates || replace_user(all, &result, error);
+    for (enum part part = 0; creates && part <= PART_LINE; part++)
+        put_given(e->after, e->after, part, events);
     buf_deinit(&result.hashes);
     return good;
 }
 
+static void remove_user(const struct edit *e, struct users *all, struct buf *events)
+{
+    enum verdict verdict = judge(e, PART_LINE);
+    if (verdict == VERDICT_KEEP) return;
+    for (enum part part = 0; part <= PART_LINE; part++) put_given(e->before, nullptr, part, events);
+    if (verdict == VERDICT_CONFLICT) buf_u64(events, conflict_of(e->before, nullptr));
+    if (e->user) users_remove(all, users_find(all, bytes_str(e->before->name)));
+}
+
 bool file_history_apply_edit(struct bytes row, const struct file_edit *edit, struct users *all,
-                             struct buf *error)
+                             struct buf *events, struct buf *error)
 {
     struct edit e;
     bool good = edit_begin(&e, row, edit, error);
-    for (uint32_t i = 1; good && i < e.former->count; i++) {
-        struct bytes name = bytes_str(e.former->user[i]->name);
-        struct user *u = users_find(all, name);
-        if (u && !users_find(e.present, name)) users_remove(all, u);
-    }
+    for (uint32_t i = 1; good && i < e.former->count; i++)
+        if (select_former_line(&e, i, all)) remove_user(&e, all, events);
     for (uint32_t i = e.first; good && i < e.present->count; i++)
-        if (select_line(&e, i, all)) good = apply_line(&e, all, error);
+        if (select_line(&e, i, all))
+            good = (e.user ? change_user : create_user)(&e, all, events, error);
     edit_end(&e);
     return good;
 }
+
+/* Returns the position that the edited parts of one line lead to. */
+static uint32_t position_of_line(const struct edit *e)
+{
+    uint32_t position = 0;
+    for (enum part part = 0; part <= PART_LINE; part++) {
+        if (have_same_part(e->before, e->after, part)) continue;
+        uint32_t given = given_at(&e->cluster, e->named, e->after, part);
+        if (given <= e->position) return e->cluster.version;
+        if (given > position) position = given;
+    }
+    return position;
+}
+
+uint32_t file_history_advance(struct bytes row, struct bytes before, struct bytes after,
+                              uint32_t position)
+{
+    struct edit e = {history_of(row), 0, position, users_decode(before), users_decode(after)};
+    history_index(&e.cluster);
+    for (uint32_t i = 0; i < e.former->count + e.present->count; i++) {
+        bool is_edited = i < e.former->count ? select_former_line(&e, i, e.present)
+                                             : select_line(&e, i - e.former->count, e.present);
+        uint32_t reached = is_edited ? position_of_line(&e) : 0;
+        if (reached > position) position = reached;
+    }
+    edit_end(&e);
+    return position;
+}
+
+/* ---- a running node ---- */
 
 /* Returns the line whose value of the part a restart must compare with the present one. For a new
  * line, that is the cluster's user. */
 static const struct user *settled_part(const struct edit *e, enum part part)
 {
-    if (have_same_part(e->user, e->after, part) || is_superseded(e, e->after, part))
+    if (have_same_part(e->user, e->after, part) || was_lost_after(e, part, e->version))
         return e->after;
     return e->before ? e->before : e->user;
 }
@@ -425,7 +502,7 @@ static const struct user *settled_part(const struct edit *e, enum part part)
 static bool settle_line(const struct edit *e, struct users *settled, struct buf *error)
 {
     if (!e->before && !e->user) {
-        if (!is_superseded(e, e->after, PART_LINE))
+        if (!was_lost_after(e, PART_LINE, e->version))
             users_remove(settled, users_find(settled, bytes_str(e->after->name)));
         return true;
     }
@@ -446,17 +523,29 @@ bool file_history_settle_edit(struct bytes row, const struct file_edit *edit, st
     bool good = edit_begin(&e, row, edit, &error) && users_load(result, edit->after, &error);
     for (uint32_t i = e.first; good && i < e.present->count; i++)
         if (select_line(&e, i, all)) good = settle_line(&e, result, &error);
-    for (uint32_t i = 1; good && i < e.former->count; i++) {
-        const struct user *u = e.former->user[i];
-        if (!users_find(e.present, bytes_str(u->name)) && users_find(all, bytes_str(u->name)) &&
-            lost_at(&e.cluster, absence_of(u)) <= e.version)
-            good = replace_user(result, u, &error);
-    }
+    for (uint32_t i = 1; good && i < e.former->count; i++)
+        if (select_former_line(&e, i, all) && e.user && !was_lost_after(&e, PART_LINE, e.version))
+            good = replace_user(result, e.before, &error);
     if (good) users_encode(result, settled);
     edit_end(&e);
     users_release(all);
     users_release(result);
     return good;
+}
+
+/* ---- reports ---- */
+
+static bool has_won_conflict(const struct edit *e)
+{
+    return !users_have_same_rules(e->before, e->after) &&
+           lost_at(&e->cluster, conflict_of(e->named, e->user)) >
+               lost_at(&e->cluster, event_of(0, EVENT_LOAD));
+}
+
+static void put_name(const struct edit *e, struct buf *names)
+{
+    if (names->size < NAMES_BYTES_MAX)
+        buf_printf(names, "%s%s", names->size ? ", " : "", e->named->name);
 }
 
 static bool is_outdated(const struct edit *e)
@@ -481,10 +570,12 @@ void file_history_list_outdated(struct bytes row, const struct file_edit *edit, 
     struct edit e;
     struct users *all = users_decode(row);
     bool good = edit_begin(&e, row, edit, &error);
-    for (uint32_t i = e.first; good && i < e.present->count && names->size < NAMES_BYTES_MAX; i++) {
+    for (uint32_t i = e.first; good && i < e.present->count; i++) {
         (void)select_line(&e, i, all);
-        if (is_outdated(&e)) buf_printf(names, "%s%s", names->size ? ", " : "", e.after->name);
+        if (is_outdated(&e) || has_won_conflict(&e)) put_name(&e, names);
     }
+    for (uint32_t i = 1; good && i < e.former->count; i++)
+        if (select_former_line(&e, i, all) && (e.user || has_won_conflict(&e))) put_name(&e, names);
     edit_end(&e);
     users_release(all);
 }

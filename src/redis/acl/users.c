@@ -187,18 +187,17 @@ bool users_have_same_rules(const struct user *a, const struct user *b)
 /* ---- SYNOD MAP USERS ---- */
 
 static bool apply_change(struct users *all, struct bytes row, const struct cmd_args *a,
-                         struct buf *error)
+                         struct buf *events, struct buf *error)
 {
     if (arg_is(a, 4, "set") && a->count == 7)
         return users_set(all, a->v[5], a->v[6], error) && user_check_names(a->v[6], error);
     if (arg_is(a, 4, "load") && a->count == 6) return users_load(all, a->v[5], error);
-    int64_t version, changed;
-    if (arg_is(a, 4, "edit") && a->count == 10 && bytes_to_i64(a->v[8], &version) &&
-        bytes_to_i64(a->v[9], &changed))
+    int64_t version, position;
+    if (arg_is(a, 4, "edit") && a->count == 9 && bytes_to_i64(a->v[7], &version) &&
+        bytes_to_i64(a->v[8], &position))
         return file_history_apply_edit(
-            row,
-            &(struct file_edit){a->v[5], a->v[6], a->v[7], (uint32_t)version, (uint32_t)changed},
-            all, error);
+            row, &(struct file_edit){a->v[5], a->v[6], (uint32_t)version, (uint32_t)position}, all,
+            events, error);
     for (uint32_t i = 5; i < a->count && arg_is(a, 4, "del"); i++) {
         struct user *u = users_find(all, a->v[i]);
         if (u == all->user[0]) return FAIL("The 'default' user cannot be removed");
@@ -223,11 +222,12 @@ bool map_change_users(struct map_change *c, const struct cmd_args *a, uint32_t *
 {
     struct ring_row row;
     struct buf error = {0}, list = {0};
+    SCOPED_BUF events = {};
     enum row_found found = map_get_row(c->v, RING_ROW_USERS, 0, &row);
     if (found == ROW_MISS) return false;
     struct bytes stored = found == ROW_FOUND ? row.users.list : a->v[3];
     struct users *before = users_decode(stored), *all = users_decode(stored);
-    if (apply_change(all, stored, a, &error)) users_encode(all, &list);
+    if (apply_change(all, stored, a, &events, &error)) users_encode(all, &list);
     if (!error.size && required_cluster_version(all) > c->settings.cluster_version)
         buf_printf(&error,
                    "a rule names a command that needs cluster version %u; retry after "
@@ -237,8 +237,10 @@ bool map_change_users(struct map_change *c, const struct cmd_args *a, uint32_t *
         buf_printf(&error, "The ACL rules of all users together exceed the limit of 256 KiB; "
                            "remove users or rules");
     bool good = !error.size;
+    if (good && arg_is(a, 4, "load")) file_history_note_load(stored, before, all, &events);
     if (good && c->settings.cluster_version >= FILE_HISTORY_CLUSTER_VERSION)
-        file_history_append(stored, before, all, arg_is(a, 4, "set") || arg_is(a, 4, "del"), &list);
+        file_history_append(stored, before, all, arg_is(a, 4, "set") || arg_is(a, 4, "del"),
+                            buf_bytes(&events), &list);
     if (good)
         map_put_row(c, &(struct ring_row){RING_ROW_USERS, .users.list = buf_bytes(&list)});
     else

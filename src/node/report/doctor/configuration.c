@@ -50,7 +50,7 @@ static void check_acl_file(struct diagnosis *d)
     struct bytes names = file_edits_outdated_users(d->node);
     if (!names.size) return;
     doctor_add(d, FINDING_ACL_FILE_OUTDATED, SEVERITY_WARNING, d->self,
-               "the node's ACL file has outdated lines, which are not in force");
+               "the node's ACL file is outdated, or conflicts with later changes of users");
     add_private_detail(d, names);
 }
 
