@@ -498,7 +498,7 @@ TEST(live_keys_in_the_same_database_make_no_request_dearer, CI)
     expect_proportion(0, LIVE);
 }
 
-TEST(live_keys_in_another_database_make_no_request_dearer, CI)
+TEST(live_keys_in_another_database_make_no_request_dearer, VERIFY)
 {
     expect_proportion(OTHER_DB, LIVE);
 }

@@ -378,7 +378,7 @@ static void run_model(uint64_t seed, struct engine_rocks_options options)
     store_deinit(&s);
 }
 
-TEST(random_wipes_match_the_engine_in_memory, CI)
+TEST(random_wipes_match_the_engine_in_memory, VERIFY)
 {
     run_model(1, (struct engine_rocks_options){.drop_bytes_min = 1});
     run_model(2, (struct engine_rocks_options){.drop_bytes_min = 1, .reclaim_pause_ms = 1});

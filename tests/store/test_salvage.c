@@ -483,7 +483,7 @@ static uint32_t repair_middle(struct store *s)
 
 /* The last 1,800 bytes have the filter, the index, the properties and the footer. RocksDB reads
  * more of them when it opens a file in level 0, such as the seventh. */
-TEST(a_store_opens_and_works_with_a_bad_byte_anywhere_in_a_file_s_metadata, CI)
+TEST(a_store_opens_and_works_with_a_bad_byte_anywhere_in_a_file_s_metadata, VERIFY)
 {
     uint32_t harmless = 0;
     for (off_t back = 1; back < 1800; back += 71) {

@@ -7,7 +7,7 @@ sim_runs += {
   'twice': [[], '--seed 1000001 --ticks 3000 --twice'],
   'twice, longer': [['verify'], '--seed 1000002 --ticks 5000 --twice'],
   'seeds 11 to 18': [['ci'], '--seed 11 --seeds 8'],
-  'seeds 19 to 25': [['ci'], '--seed 19 --seeds 7'],
+  'seeds 19 to 25': [['verify'], '--seed 19 --seeds 7'],
   'seeds 1 to 10': [['verify'], '--seeds 10'],
   'group ids beyond 16,384': [['verify'], '--mode reshape --seeds 8 --ticks 10000 --require group_positions_reused'],
   'node ids beyond 255': [['verify'], '--mode replace --seeds 6 --ticks 10000 --require node_positions_reused'],
