@@ -107,11 +107,16 @@ bool agreed_options_lack_password(const struct node *n)
     return !n->access.password.size && requires_password(buf_bytes(&n->cluster.settings->cluster));
 }
 
-void agreed_options_note_primary(struct bytes primary, struct buf *standby)
+bool agreed_options_had_password(struct bytes parameters)
 {
     char name[SETTING_NAME_SIZE];
-    bool is_protected = requires_password(primary) ||
-                        parameters_find(primary, record_name(PASSWORD, name), &(struct bytes){0});
+    return requires_password(parameters) ||
+           parameters_find(parameters, record_name(PASSWORD, name), &(struct bytes){0});
+}
+
+void agreed_options_note_primary(struct bytes primary, struct buf *standby)
+{
+    bool is_protected = agreed_options_had_password(primary);
     SCOPED_BUF entry = {0};
     parameters_append(&entry, BYTES(PRIMARY_PASSWORD), BYTES("yes"));
     parameters_update(standby, is_protected ? buf_bytes(&entry) : BYTES(""),

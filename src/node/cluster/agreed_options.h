@@ -33,6 +33,9 @@ bool agreed_options_password_applies(const struct node *n);
  * option. `default` then accepts no login without a password. An announced removal of the option
  * from all nodes ends that requirement. */
 bool agreed_options_lack_password(const struct node *n);
+/* Returns true if the cluster with these parameters, or its primary, had requirepass. Any thread
+ * may call it. */
+bool agreed_options_had_password(struct bytes parameters);
 /* Adds that requirement to a standby's parameters or removes it, as those of its primary
  * demand. Any thread may call it. */
 void agreed_options_note_primary(struct bytes primary, struct buf *standby);

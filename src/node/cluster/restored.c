@@ -12,6 +12,7 @@
 #include "node/cluster/cluster.h"
 #include "node/core/settings.h"
 #include "node/cluster/agreed_options.h"
+#include "redis/acl/users.h"
 #include "redis/command/follow.h"
 #include "redis/encoding/object.h"
 #include "redis/index/catalog_row.h"
@@ -233,6 +234,23 @@ static bool check_map(const struct survey *s, char *error, size_t error_size)
     return false;
 }
 
+/* Returns true if `default` would be open without requirepass, which the old cluster had. No backup
+ * contains that option. `users` is the row that applies if the map has none. */
+static bool needs_password(struct reader map_rows, struct bytes users)
+{
+    bool had_password = false;
+    struct ring_row row;
+    while (reader_remaining(&map_rows) && ring_row_decode(reader_blob(&map_rows), &row)) {
+        if (row.type == RING_ROW_USERS) users = row.users.list;
+        if (row.type == RING_ROW_PARAMETERS)
+            had_password = agreed_options_had_password(row.parameters.list);
+    }
+    struct users *all = users_decode(users);
+    bool is_open = all->user[0]->on && all->user[0]->nopass;
+    users_release(all);
+    return had_password && is_open;
+}
+
 bool restored_prepare(struct engine *e, const struct restored_point *point,
                       struct restored_summary *summary, char *error, size_t error_size)
 {
@@ -251,6 +269,7 @@ bool restored_prepare(struct engine *e, const struct restored_point *point,
         snprintf(error, error_size, "cannot write to the storage engine: %s; check the disk",
                  strerror(-failed));
     *summary = (struct restored_summary){.fingerprint = s.fingerprint, .cluster = s.old_cluster};
+    summary->needs_password = needs_password(reader_of(buf_bytes(&s.map_rows)), BYTES(""));
     for (uint8_t db = 0; db < s.counts.dbs; db++) {
         summary->keys += (uint64_t)s.counts.db[db].keys;
         if (s.counts.db[db].keys) summary->databases = db + 1;
@@ -316,9 +335,12 @@ static bool inventory_read(const struct node *n, struct inventory *v)
     return !r.bad && shard_record_decode(0, all, &v->all, &v->counts);
 }
 
-static const char *option_conflict(const struct node_config *c)
+static const char *option_conflict(const struct node *n, const struct origin *o)
 {
-    if (c->hold_cluster_version)
+    if (!n->access.password.size && needs_password(o->map_rows, buf_bytes(&n->access.row)))
+        return "cannot start without --requirepass: this data comes from a cluster that had it; "
+               "give all nodes that option, with the old password or a new one";
+    if (n->config.hold_cluster_version)
         return "cannot start with --hold-cluster-version: this data directory was restored from a "
                "backup, whose rows need the current cluster version; remove the option";
     return NULL;
@@ -345,10 +367,10 @@ bool restored_find(struct node *n, uint64_t *fingerprint, char *error, size_t er
 {
     struct origin o;
     enum engine_result result = origin_read(n, &o);
+    const char *problem = result == ENGINE_FOUND ? option_conflict(n, &o) : TEXT_UNREADABLE;
     buf_deinit(&o.record);
     *fingerprint = o.fingerprint;
     if (result == ENGINE_ABSENT) return true;
-    const char *problem = result == ENGINE_FOUND ? option_conflict(&n->config) : TEXT_UNREADABLE;
     if (problem) snprintf(error, error_size, "%s", problem);
     if (problem || !check_databases(n, error, error_size)) return false;
     node_log(

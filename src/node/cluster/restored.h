@@ -47,6 +47,7 @@ struct restored_summary {
     uint64_t cluster;          /* The id of the cluster whose rows these are. */
     uint64_t keys, live_bytes; /* In this engine. */
     uint8_t databases;         /* One more than the highest database that has keys. */
+    bool needs_password;       /* Only the option requirepass protected the user `default`. */
 };
 
 /* Prepares an engine that has the rows of a restore point and no applied records. Returns false

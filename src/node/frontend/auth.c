@@ -127,6 +127,9 @@ struct user *auth_identify(struct node *n, const struct io_conn *conn, struct by
     g->from = from;
     *until = (*until > n->now ? *until : n->now) + FAILED_AUTH_COST_NS;
     *error = "WRONGPASS invalid username-password pair or user is disabled.";
+    if (u == default_user(n) && u->on && !u->hashes.size && agreed_options_lack_password(n))
+        *error = "WRONGPASS this node lacks the option requirepass, which its primary cluster has; "
+                 "restart it with that option";
     log_denial(n, u); /* An unknown user name is not logged, because it may be a password. */
     return NULL;
 }

@@ -212,6 +212,8 @@ static int restore_directory(const struct restore_args *args, struct backup_sour
            r.summary.fingerprint);
     if (args->standby)
         puts("the new cluster is a standby; all its nodes need access to this backup target");
+    if (r.summary.needs_password)
+        puts("the cluster had --requirepass, which is in no backup; start all nodes with it");
     if (r.summary.databases > DATABASE_COUNT)
         printf("database %u has keys, so start all nodes with --databases %u or more\n",
                r.summary.databases - 1u, r.summary.databases);

@@ -342,12 +342,15 @@ TEST(a_standby_needs_a_password_if_its_primary_has_requirepass_or_gets_it, CI)
         start_primary(&t, 1, 1);
         site_command(&t.a, "SET k 1");
         if (!is_later) restart_with_password(&t.a, "p"), (void)site_await_point(&t.a);
-        start_standby(&t, 1, 1, 0);
+        prepare_standby(&t.b, &t, &t.a, 1, 1, 0);
+        if (!is_later) cluster_expect_refusal(&t.b.c, 0, "without --requirepass");
+        t.b.c.member[0].config.password = is_later ? nullptr : "p";
+        site_boot(&t.b);
         if (is_later) restart_with_password(&t.a, "p"), cluster_run(&t.b.c, 3000);
         expect_error(t.b.client, "GET k", "-NOAUTH");
         restart_with_password(&t.b, NULL);
         expect_error(t.b.client, "GET k", "-NOAUTH");
-        expect_error(t.b.client, "AUTH p", "-WRONGPASS");
+        expect_error(t.b.client, "AUTH p", "-WRONGPASS this node lacks the option requirepass");
         restart_with_password(&t.b, "p");
         client_check(t.b.client, "GET k", "$1\r\n1\r\n");
         request(&t.b, NULL, "END 0 0");
@@ -358,6 +361,27 @@ TEST(a_standby_needs_a_password_if_its_primary_has_requirepass_or_gets_it, CI)
         site_command(&t.b, "CONFIG SET agreed-change requirepass");
         restart_with_password(&t.b, NULL);
         client_check(t.b.client, "GET k", "$1\r\n1\r\n");
+        stop(&t);
+    }
+}
+
+TEST(a_restored_node_needs_requirepass_if_only_that_protected_its_source, CI)
+{
+    for (int is_stored = 0; is_stored < 2; is_stored++) {
+        struct pair t;
+        start_primary(&t, 1, 1);
+        site_command(&t.a, "SET k 1");
+        restart_with_password(&t.a, "p");
+        if (is_stored) site_command(&t.a, "CONFIG SET requirepass q");
+        (void)site_await_point(&t.a);
+        struct archive archive = site_archive(&t.a);
+        site_prepare(&t.b, t.bucket, nullptr, 1, 1);
+        (void)cluster_restore(&t.b.c, &archive, (struct restored_point){0});
+        if (!is_stored) cluster_expect_refusal(&t.b.c, 0, "without --requirepass");
+        t.b.c.member[0].config.password = is_stored ? nullptr : "q";
+        site_boot(&t.b);
+        expect_error(t.b.client, "GET k", "-NOAUTH");
+        client_check(t.b.client, "AUTH q\r\nGET k", "+OK\r\n$1\r\n1\r\n");
         stop(&t);
     }
 }
