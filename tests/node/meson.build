@@ -52,6 +52,7 @@ unit_files = [
   'test_membership.c',
   'test_message_loss.c',
   'test_message_order.c',
+  'test_message_stamps.c',
   'test_mixed_limits.c',
   'test_missed_rules.c',
   'test_multi.c',

@@ -128,7 +128,8 @@ TEST(keyspace_events_of_commands_and_of_expiry_arrive_in_commit_order)
     }
 }
 
-TEST(a_message_that_a_later_write_has_overtaken_disconnects_its_subscribers)
+/* The late write changes `other_keys` keys before the one that both writes change. */
+static void overtake_write(int other_keys)
 {
     struct cluster c;
     cluster_init(&c, 3, 1, 3);
@@ -136,16 +137,27 @@ TEST(a_message_that_a_later_write_has_overtaken_disconnects_its_subscribers)
     uint32_t old = cluster_leader(&c, 0), far = (old + 1) % 3;
     struct client *s = subscriber(&c, far, "c"), *k = client_open(&c, old);
     world_link(c.w, old, far)->latency_ns = 800 * MILLISECOND;
-    client_sendf(k, COUNT_AND_PUBLISH("") " 1 n");
-    cluster_run(&c, 10);
+    client_sendf(k, COUNT_AND_PUBLISH("for i=1,%d do redis.call('set','k'..i,1) end") " 1 n",
+                 other_keys);
+    cluster_run(&c, other_keys ? 100 : 10);
     cluster_resign(&c, old);
     cluster_run(&c, 200);
     assert_int_not_equal(cluster_leader(&c, 0), old);
     client_sendf(client_open(&c, (old + 2) % 3), COUNT_AND_PUBLISH("") " 1 n");
     expect_message(s, "2");
-    cluster_run(&c, 2000);
+    for (int i = 0; i < 100 && s->conn; i++) cluster_run(&c, 100);
     assert_true(!s->conn && !s->got.size);
     cluster_deinit(&c);
+}
+
+TEST(a_message_that_a_later_write_has_overtaken_disconnects_its_subscribers)
+{
+    overtake_write(0);
+}
+
+TEST(a_late_write_is_detected_by_the_last_of_thousands_of_keys, CI)
+{
+    overtake_write(5000);
 }
 
 TEST(a_planned_leader_change_loses_no_message)
@@ -334,12 +346,8 @@ TEST(stamps_distinguish_keys_with_the_same_xxh3_hash)
 #define HEAD "0123456789abcdef\xde\xd4\x6d\xe9\x83\x90\x97\xdb"
     struct bytes one = BYTES(HEAD "key:0001"), other = BYTES(HEAD "key:0002");
 #undef HEAD
-    SCOPED_BUF keys = {0};
     assert_int_equal(hash64_numbered(one, 0), hash64_numbered(other, 0));
-    message_stamp_add_key(&keys, 0, one);
-    message_stamp_add_key(&keys, 0, other);
-    assert_int_equal(keys.size, 16);
-    assert_memory_not_equal(keys.data, keys.data + 8, 8);
+    assert_int_not_equal(message_stamp_hash(0, one), message_stamp_hash(0, other));
 }
 
 #define HIDDEN_PUBLISH(args) "redis.call(('hsilbup'):reverse(),'c'," args "[1])"

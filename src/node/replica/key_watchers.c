@@ -46,8 +46,9 @@ void replica_publish(struct group *g, struct bytes effects, const struct publish
 {
     SCOPED_BUF keys = {0};
     struct key_change c;
+    if (!messages_are_deliverable(buf_bytes(&g->node->view.messages))) return;
     for (struct changes list = changes_of(effects); changes_next(&list, &c);)
-        if (c.kind != CHANGE_WIPED) message_stamp_add_key(&keys, c.db, c.key);
+        if (c.kind != CHANGE_WIPED) outbox_stamp_key(g->node, &keys, c.db, c.key);
     outbox_add(g, &g->node->view.messages, buf_bytes(&keys), publisher, barrier);
 }
 

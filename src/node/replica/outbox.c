@@ -15,6 +15,13 @@ struct outbox_entry {
     uint64_t added_at;
 };
 
+void outbox_stamp_key(const struct node *n, struct buf *keys, uint8_t db, struct bytes key)
+{
+    uint64_t hash = message_stamp_hash(db, key);
+    bool has_slot = node_cluster_version(n) >= MESSAGE_STAMP_SLOTS_VERSION;
+    buf_u64(keys, has_slot ? hash - hash % SLOT_COUNT + node_slot(n, key) : hash);
+}
+
 void outbox_add(struct group *g, struct buf *messages, struct bytes keys,
                 const struct publisher *publisher, struct reply_barrier *barrier)
 {

@@ -40,9 +40,11 @@ struct outbox {
     struct group *next_busy; /* in node->pubsub.outboxes, unless the outbox is empty */
 };
 
+/* Appends a key to the `keys` of a stamp (struct message_stamp). */
+void outbox_stamp_key(const struct node *n, struct buf *keys, uint8_t db, struct bytes key);
 /* Moves the deliverable messages out of `messages` (redis/command/message.h), and publishes them
  * once `barrier` is ready. They are discarded if it fails. `keys` lists the written keys
- * (message_stamp_add_key). `publisher` may be NULL. Makes the barrier also wait until the messages
+ * (outbox_stamp_key). `publisher` may be NULL. Makes the barrier also wait until the messages
  * are confirmed. */
 void outbox_add(struct group *g, struct buf *messages, struct bytes keys,
                 const struct publisher *publisher, struct reply_barrier *barrier);

@@ -47,12 +47,11 @@ void messages_take_deliverable(struct buf *messages, struct buf *out)
 
 /* Nodes drop a message after a later one with an equal hash, so a user must be unable to find a key
  * with the hash of another user's key. That is easy for XXH3 alone. */
-void message_stamp_add_key(struct buf *keys, uint8_t db, struct bytes key)
+uint64_t message_stamp_hash(uint8_t db, struct bytes key)
 {
     char digest[SHA1_HEX];
-    if (keys->size >= 8 * MESSAGE_STAMP_KEYS_MAX) return;
     script_sha1_hex(key, digest);
-    buf_u64(keys, hash64_numbered(bytes_of(digest, sizeof digest), keys_name_db(db, key)));
+    return hash64_numbered(bytes_of(digest, sizeof digest), keys_name_db(db, key));
 }
 
 void message_stamp_put(struct buf *out, const struct message_stamp *s)

@@ -65,7 +65,8 @@ struct message_stamp {
     int64_t time_ms;   /* the group's time when the write was evaluated */
     struct bytes keys; /* the 8-byte hashes of the written keys */
 };
-#define MESSAGE_STAMP_KEYS_MAX  4096u
+/* From this cluster version on, the hash of a key, modulo SLOT_COUNT, is its slot. */
+constexpr uint8_t MESSAGE_STAMP_SLOTS_VERSION = 28;
 #define MESSAGE_STAMP_PUBLISHER UINT32_MAX /* the `group` of a connection's stamp */
 
 /* The place of a command among those of its connection that publish. All zeroes mean unknown. */
@@ -81,8 +82,8 @@ struct publisher {
 /* Appends a stamp that orders messages like a write to a key that stands for the connection. Does
  * nothing if the publisher is unknown. */
 void message_stamp_put_publisher(struct buf *out, struct publisher p);
-/* Appends a key to the `keys` of a stamp, unless they already have MESSAGE_STAMP_KEYS_MAX. */
-void message_stamp_add_key(struct buf *keys, uint8_t db, struct bytes key);
+/* Returns the hash of a key, without its slot. */
+[[nodiscard]] uint64_t message_stamp_hash(uint8_t db, struct bytes key);
 void message_stamp_put(struct buf *out, const struct message_stamp *s);
 /* Decodes the next stamp; s->keys points into the input. Returns false at the end, or with r->bad
  * set if the input is malformed. */

@@ -29,11 +29,6 @@ void transaction_collect_messages(void *head, struct transaction *member)
     t->machine.always_prepares = true;
 }
 
-static void add_written_key(void *ctx, struct lock_item item)
-{
-    if (item.mode == LOCK_EXCLUSIVE) message_stamp_add_key(ctx, item.db, item.key);
-}
-
 /* The odd version follows those of the writes in the PREPARE's log entry. */
 static void put_stamps(const struct transaction *t, struct buf *stamps)
 {
@@ -42,7 +37,9 @@ static void put_stamps(const struct transaction *t, struct buf *stamps)
         const struct txn_participant *p = &t->part[i];
         if (!t->state[i].writes) continue;
         buf_clear(&keys);
-        locks_items(buf_bytes(&p->items), add_written_key, &keys);
+        struct reader r = reader_of(buf_bytes(&p->items));
+        for (struct lock_item item; locks_next_item(&r, &item);)
+            if (item.mode == LOCK_EXCLUSIVE) outbox_stamp_key(t->node, &keys, item.db, item.key);
         message_stamp_put(stamps, &(struct message_stamp){p->group, 2 * p->read_position + 1,
                                                           p->locked_ms, buf_bytes(&keys)});
     }

@@ -31,9 +31,10 @@
 /* matching steps (base/glob.h) for routing, and again for delivery */
 #define ITERATION_STEPS_MAX 2000000
 /* publishers wait once a local or peer backlog exceeds this */
-#define LAG_BYTES    (4u << 20)
-#define QUEUE_MAX    (64u << 20) /* messages are dropped above this backlog */
-#define RECORD_BYTES (1u << 20)  /* the messages of one write are split above this size */
+#define LAG_BYTES        (4u << 20)
+#define QUEUE_MAX        (64u << 20) /* messages are dropped above this backlog */
+#define RECORD_BYTES     (1u << 20)  /* the messages of one write are split above this size */
+#define STAMPS_BYTES_MAX (16u << 20) /* of one write: two million keys */
 /* The longest wait for a node to confirm messages. A transaction may wait twice, and must finish
  * before its participants start recovery (coordinator/commit/txn_recover.c). */
 #define CONFIRM_TIMEOUT_NS (1000 * MS)
@@ -136,10 +137,12 @@ static void enqueue(struct pubsub_bus *bus, const struct message *message)
 }
 
 /* Queues the messages of one write for this node's subscribers, unless they are late. */
-static void enqueue_in_order(struct pubsub_bus *bus, struct bytes stamps, struct bytes messages)
+static void enqueue_in_order(struct node *n, struct bytes stamps, struct bytes messages)
 {
+    struct pubsub_bus *bus = n->pubsub.bus;
     struct message message;
-    bool in_order = messages.size && message_order_admit(bus, stamps);
+    bool has_slots = node_cluster_version(n) >= MESSAGE_STAMP_SLOTS_VERSION;
+    bool in_order = messages.size && message_order_admit(bus, stamps, has_slots);
     for (struct reader r = reader_of(messages); message_next(&r, &message);)
         in_order ? enqueue(bus, &message) : drop(bus, &message);
 }
@@ -176,7 +179,8 @@ static void send_message(struct peer *p, const struct message *message, struct b
     losses_report(p);
     losses_on_sent(p, message->channel);
     message_put(stamps.size ? &pp->messages : pubsub_record_begin(p, 'n'), message);
-    if (pp->messages.size > RECORD_BYTES) send_stamped(p, stamps);
+    /* Each record repeats the stamps. */
+    if (pp->messages.size > RECORD_BYTES + 16 * stamps.size) send_stamped(p, stamps);
     pp->ack_due = true; /* sends the round, which the peer acknowledges */
 }
 
@@ -230,6 +234,10 @@ int64_t pubsub_publish(struct node *n, struct bytes messages, struct bytes stamp
     struct message message;
     struct node_set sent = {0}, leavers = nodes_with_leavers(n, stamps);
     int64_t count = 0;
+    if (stamps.size > STAMPS_BYTES_MAX) {
+        losses_discard(n, messages);
+        return -1;
+    }
     for (struct reader r = reader_of(messages); message_next(&r, &message);) {
         struct recipients to = {.nodes = leavers};
         if (message.kind == MESSAGE_KEY_READ) continue;
@@ -242,7 +250,7 @@ int64_t pubsub_publish(struct node *n, struct bytes messages, struct bytes stamp
         if (node_set_has(to.nodes, 0)) message_put(&bus->peer[0].messages, &message);
         sent = node_set_union(sent, send_to_nodes(n, &message, stamps, to.nodes));
     }
-    enqueue_in_order(bus, stamps, buf_bytes(&bus->peer[0].messages));
+    enqueue_in_order(n, stamps, buf_bytes(&bus->peer[0].messages));
     buf_deinit(&bus->peer[0].messages);
     NODE_SET_FOR_EACH (position, &sent) send_stamped(n->nodes.peer[position], stamps);
     if (!node_set_is_empty(sent))
@@ -321,7 +329,7 @@ static void receive_round(struct peer *p, struct reader *r)
 static void receive_stamped(struct peer *p, struct reader *r)
 {
     struct bytes stamps = reader_blob(r), messages = reader_blob(r);
-    if (!r->bad) enqueue_in_order(p->node->pubsub.bus, stamps, messages);
+    if (!r->bad) enqueue_in_order(p->node, stamps, messages);
 }
 
 /* The answer precedes the acknowledgement of the round, which releases the client's reply. */
@@ -681,7 +689,7 @@ void pubsub_free(struct node *n)
     }
     map_deinit(&bus->by_name);
     map_deinit(&bus->bytes_by_user);
-    mem_free(bus->key_stamps);
+    mem_free(bus->order);
     tracking_end_iteration(n, true);
     mem_free(n->frontend.tracking);
     buf_deinit(&n->invalidation.keys);

@@ -141,9 +141,9 @@ struct pubsub_bus {
      * `queue_at`. */
     struct buf queue;
     size_t queue_at;
-    uint64_t delivered_bytes;     /* bytes that have ever left the queue */
-    int64_t route_steps;          /* matching steps left for routing in this loop iteration */
-    struct key_stamp *key_stamps; /* message_order.c; NULL until it is needed */
+    uint64_t delivered_bytes;    /* bytes that have ever left the queue */
+    int64_t route_steps;         /* matching steps left for routing in this loop iteration */
+    struct message_order *order; /* message_order.c; NULL until it is needed */
     /* The progress of matching the oldest undelivered message against the subscribed channels and
      * patterns, which may take many event loop iterations. */
     struct topic_search delivery;
@@ -220,8 +220,9 @@ static inline bool pubsub_changes_subscriptions(const struct command *cmd)
 
 /* ---- message_order.c ---- */
 /* Returns false if messages about a later write to one of the stamps' keys have been admitted.
- * Otherwise records the stamps (struct message_stamp), which may be empty. */
-bool message_order_admit(struct pubsub_bus *bus, struct bytes stamps);
+ * Otherwise records the stamps (struct message_stamp), which may be empty. `has_slots` is
+ * true from MESSAGE_STAMP_SLOTS_VERSION on. */
+bool message_order_admit(struct pubsub_bus *bus, struct bytes stamps, bool has_slots);
 
 /* ---- pubsub_bus.c ---- */
 /* Begins a record for a connected peer, and returns the buffer for its fields. Records are sent at
