@@ -412,6 +412,27 @@ TEST(a_replaced_disk_with_the_last_copy_of_a_key_stays_a_member_until_the_repair
     }
 }
 
+TEST(a_replacement_that_reboots_beside_lost_keys_keeps_its_copy, CI)
+{
+    struct cluster c;
+    start(&c, 3);
+    cluster_kill(&c, 2);
+    for (uint32_t i = 0; i < 2; i++) corrupt(&c, i, 5000, 5200), scrub(&c, i);
+    cluster_wipe(&c, 2);
+    cluster_start(&c, 2);
+    run(&c, 10000);
+    AWAIT(&c, repair_lacks_only_lost(replica_on(&c, 2)));
+    uint32_t replica = replica_on(&c, 2)->replica;
+    cluster_kill(&c, 2);
+    AWAIT(&c, !ring_group_is_target(&replica_on(&c, 0)->row, 4));
+    cluster_start(&c, 2);
+    run(&c, 10000);
+    for (uint32_t i = 0; i < 2; i++) engine_mem_heal(c.member[i].disk);
+    AWAIT(&c, is_healthy_voter(&c, 2));
+    assert_int_equal(replica_on(&c, 2)->replica, replica);
+    cluster_deinit(&c);
+}
+
 TEST(a_group_that_shrinks_to_one_replica_first_repairs_the_damage_that_nobody_has_read, CI)
 {
     struct cluster c;
@@ -424,17 +445,49 @@ TEST(a_group_that_shrinks_to_one_replica_first_repairs_the_damage_that_nobody_ha
     cluster_deinit(&c);
 }
 
+/* Node 2 stops as a learner, with keys that node 1 then cannot read. */
+static void lose_learner_with_last_copy(struct cluster *c)
+{
+    start(c, 1);
+    node_limit_snapshots(c->member[0].node, DATA_BYTES / 4);
+    cluster_join(c, 1, 0);
+    c->member[1].node->config.snapshot_chunk = c->member[1].config.snapshot_chunk = 4000;
+    client_check(client_open(c, 0), "SYNOD SET replicas 2 FORCE", "+OK\r\n");
+    AWAIT(c, c->member[0].node->stats.catch_up_snapshot_bytes > DATA_BYTES * 2 / 3);
+    cluster_kill(c, 1);
+    corrupt(c, 0, 1000, 1200), scrub(c, 0);
+}
+
+static bool reply_has(struct cluster *c, const char *command, const char *text)
+{
+    SCOPED_BUF reply = {0};
+    struct client *k = client_open(c, 0);
+    client_sendf(k, "%s", command);
+    struct bytes got = client_reply(k, &reply);
+    return memmem(got.data, got.size, text, strlen(text));
+}
+
+TEST(the_removal_of_an_absent_learner_releases_the_log_and_waits_for_the_repair, CI)
+{
+    struct cluster c;
+    lose_learner_with_last_copy(&c);
+    run(&c, 15000);
+    assert_true(reply_has(&c, "SYNOD STATUS FINDINGS", "until node 2 returns or is dead"));
+    assert_true(reply_has(&c, "SYNOD NODE REMOVE 2", "run `synod repair`"));
+    run(&c, 2000);
+    assert_true(group_replica_on(replica_on(&c, 0), 2));
+    assert_true(group_all_durable(replica_on(&c, 0), true) > 0);
+    engine_mem_heal(c.member[0].disk);
+    AWAIT(&c, !group_replica_on(replica_on(&c, 0), 2));
+    run(&c, 3000);
+    assert_true(reply_has(&c, "SYNOD NODE REMOVE 2", "+OK"));
+    cluster_deinit(&c);
+}
+
 TEST(an_absent_learner_with_the_last_copy_of_a_key_stays_a_member_and_supplies_it, CI)
 {
     struct cluster c;
-    start(&c, 1);
-    node_limit_snapshots(c.member[0].node, DATA_BYTES / 4);
-    cluster_join(&c, 1, 0);
-    c.member[1].node->config.snapshot_chunk = c.member[1].config.snapshot_chunk = 4000;
-    client_check(client_open(&c, 0), "SYNOD SET replicas 2 FORCE", "+OK\r\n");
-    AWAIT(&c, c.member[0].node->stats.catch_up_snapshot_bytes > DATA_BYTES * 2 / 3);
-    cluster_kill(&c, 1);
-    corrupt(&c, 0, 1000, 1200), scrub(&c, 0);
+    lose_learner_with_last_copy(&c);
     client_check(client_open(&c, 0), "SYNOD SET dead-node-timeout-ms 5000", "+OK\r\n");
     run(&c, 20000);
     assert_true(group_replica_on(replica_on(&c, 0), 2));

@@ -567,6 +567,20 @@ static struct voters remaining_voters(const struct node *n, const struct ring_gr
     return v;
 }
 
+/* A learner leaves the target while its node is down. If the move has not ended since, as beside
+ * lost keys, the learner takes its place again. The group would otherwise shrink, and copy anew. */
+static void add_returned_learners(const struct node *n, const struct ring_group *r,
+                                  struct voters *v)
+{
+    if (!r->target_count || r->merge_id) return;
+    uint64_t wanted = u64_min(n->ring.replicas, (uint64_t)node_set_count(zone_voters(&r->config)));
+    for (int k = 0; k < r->config.count && v->count < wanted; k++) {
+        uint16_t node = r->config.member[k].node;
+        if (!has_voter_on(r, node) && !node_row(n, node)->witness && may_be_target(n, r, node))
+            voters_add(n, v, node);
+    }
+}
+
 /* Corrects the target of one move that cannot finish. Returns true if it sent a command. */
 static bool cancel_invalid_move(struct placement_driver *d, const struct plan *p)
 {
@@ -576,6 +590,7 @@ static bool cancel_invalid_move(struct placement_driver *d, const struct plan *p
         struct voters v = valid_target(n, r);
         /* The last voter with data cannot stay beside a learner on its own host. */
         if (v.count < r->target_count && !keeps_data(n, r, &v)) v = remaining_voters(n, r);
+        add_returned_learners(n, r, &v);
         if (n->ring.zones.survive_zone && r->target_count && !r->merge_id)
             keep_zones(n, &p->zones, r, &v);
         if (!keeps_data(n, r, &v) || node_set_equal(v.set, zone_targets(r))) continue;

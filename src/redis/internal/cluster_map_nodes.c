@@ -16,6 +16,7 @@ struct leaving {
     struct zone_table table; /* of the other nodes */
     struct node_set alive;   /* the other live nodes */
     uint32_t replica_count;  /* on the addressed nodes */
+    bool has_voter;          /* one of those replicas is not a learner */
     uint32_t moving; /* groups whose members are changing, so their last report may be outdated */
     /* if `danger` is set, a group that would have no live majority without the nodes */
     uint32_t endangered;
@@ -53,6 +54,7 @@ static void leaving_group(void *ctx, const struct ring_group *g)
          m++) {
         ADDRESSED_FOR_EACH(n, l) held += n->id == m->node;
         if (m->role == PAXOS_LEARNER) continue;
+        l->has_voter |= node_set_has(l->nodes, m->node);
         voters++;
         alive += node_set_has(l->alive, m->node);
     }
@@ -81,7 +83,8 @@ static bool leaving_refused(struct map_change *c, const struct leaving *l, const
     if (!zones_check_leaving(c, l->named.id, l->nodes, operation)) return true;
     /* a witness counts as a replica: placement.h, R8 */
     bool tie = !node_set_is_within(t->serving, t->data) && hosts >= 2 && hosts % 2 == 0;
-    if (l->replica_count && hosts + tie < c->settings.replicas) {
+    /* A learner on a node that is up may have become a voter since its group's last report. */
+    if ((l->drains ? l->replica_count > 0 : l->has_voter) && hosts + tie < c->settings.replicas) {
         reply_failf(c->out, FAILURE_UNSAFE_CHANGE,
                     "%s node %u would leave %u %ss for groups of %u replicas; add "
                     "another %s first%s",
@@ -168,6 +171,12 @@ static void remove_unreachable(struct map_change *c, struct leaving *l)
     if (leaving_refused(c, l, "removing")) return;
     bool marks = l->states != STATE(DEAD); /* only UNKNOWN may follow a change (G5) */
     if (marks) set_states(c, l, RING_NODE_DEAD);
+    if (l->holds_lost && !l->named.witness)
+        return reply_failf(c->out, marks ? FAILURE_UNKNOWN : FAILURE_UNSAFE_CHANGE,
+                           "node %u is marked as dead, but may have the last copy of keys that no "
+                           "other replica can read; start it, or run `synod repair`, and then "
+                           "repeat the removal",
+                           l->named.id);
     reply_failf(c->out, marks ? FAILURE_UNKNOWN : FAILURE_TRYAGAIN,
                 "node %u is marked as dead, and its %u replicas are being rebuilt on "
                 "other nodes; repeat the removal when none is left",

@@ -298,14 +298,26 @@ static void check_node(struct diagnosis *d, const struct tally *t, uint16_t id)
     }
 }
 
+/* Returns an absent member for which a replica with lost keys keeps all its log, or 0. */
+static uint16_t awaited_member(const struct group *g)
+{
+    for (const struct paxos_member *m = g->config.member; m < g->config.member + g->config.count;
+         m++)
+        if (!group_member_is_reachable(g, m->node) && !group_member_is_gone(g, m->node))
+            return m->node;
+    return 0;
+}
+
 static void check_own_replicas(struct diagnosis *d)
 {
+    uint16_t awaited = 0;
     struct range_set lost = {0};
     SCOPED_BUF slots = {0};
     uint32_t count = 0;
     for (uint32_t i = 0; i < d->node->group_count; i++) {
         const struct group *g = d->node->group[i];
         if (repair_lost(g)) range_set_add_all(&lost, repair_lost(g));
+        if (repair_lost(g) && !awaited) awaited = awaited_member(g);
         count += g->px && !repair_lacks_only_lost(g) && !group_is_forked(g) &&
                  (g->rebuild.suspect || (!g->shard && paxos_is_voter(g->px)));
         count += !g->px && !fork_excludes_node(g) &&
@@ -317,6 +329,11 @@ static void check_own_replicas(struct diagnosis *d)
         doctor_add(d, FINDING_KEYS_LOST, SEVERITY_CRITICAL, d->self,
                    "no replica can read some keys of the slots %.*s, so commands on them fail",
                    (int)slots.size, (const char *)slots.data);
+    if (slots.size && awaited)
+        doctor_detail(d,
+                      "until the repair, or until node %u returns or is dead, the log is kept for "
+                      "that node even if it fills the disk",
+                      awaited);
     if (count)
         doctor_add(d, FINDING_REBUILDING, SEVERITY_WARNING, d->self,
                    "%u replicas are damaged or incomplete, and are being rebuilt", count);
