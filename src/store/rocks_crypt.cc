@@ -311,6 +311,41 @@ struct Pages {
     }
 };
 
+/* Returns true if `header` has the key of the first page or record in `start`, the file's first
+ * page. */
+bool decrypts_start(const Header &header, keyring *keys, Slice start)
+{
+    FileKey key;
+    uint32_t head[2];
+    start.remove_prefix(HEADER_BYTES);
+    if (header.format == Format::RECORDS) {
+        if (start.size() < sizeof head) return false;
+        memcpy(head, start.data(), sizeof head);
+        size_t size = size_t{le32toh(head[0])} + AEAD_TAG_BYTES;
+        if (size > start.size() - sizeof head) return false;
+        start = Slice(start.data() + sizeof head, size);
+    }
+    std::string sealed = start.ToString();
+    return sealed.size() >= AEAD_TAG_BYTES &&
+           keyring_file_key(keys, header.purpose(), &header.id, &key.key) &&
+           key.open(0, sealed.data(), sealed.size());
+}
+
+/* All of a file depends on its header, which has no copy. Returns the header that decrypts `start`
+ * after a change of the magic or of one bit of the id, or `stored` if there is none. */
+Header corrected(const Header &stored, keyring *keys, Slice start)
+{
+    if (stored.format != Format::PLAIN && decrypts_start(stored, keys, start)) return stored;
+    for (Format format : {Format::PAGES, Format::RECORDS})
+        if (Header h = {format, stored.id}; decrypts_start(h, keys, start)) return h;
+    for (size_t bit = 0; stored.format != Format::PLAIN && bit < 8 * sizeof stored.id; bit++) {
+        Header h = stored;
+        h.id.bytes[bit / 8] ^= 1u << bit % 8;
+        if (decrypts_start(h, keys, start)) return h;
+    }
+    return stored;
+}
+
 /* An existing file, with its header. */
 struct Source {
     std::string name;
@@ -318,7 +353,8 @@ struct Source {
     uint64_t disk_bytes = 0;
     Header header;
 
-    IOStatus open(rocksdb::FileSystem *fs, const std::string &f, const FileOptions &o)
+    IOStatus open(rocksdb::FileSystem *fs, const std::string &f, const FileOptions &o,
+                  keyring *keys)
     {
         Pages first(1);
         size_t got = 0;
@@ -330,6 +366,7 @@ struct Source {
         if (!memcmp(first.data, MAGIC_PAGES, MAGIC_BYTES)) header.format = Format::PAGES;
         if (!memcmp(first.data, MAGIC_RECORDS, MAGIC_BYTES)) header.format = Format::RECORDS;
         memcpy(header.id.bytes, first.data + MAGIC_BYTES, sizeof header.id.bytes);
+        if (keys) header = corrected(header, keys, Slice(first.data, got));
         return s;
     }
 
@@ -608,7 +645,7 @@ IOStatus EncryptedFileSystem::NewRandomAccessFile(const std::string &f, const Fi
                                                   IODebugContext *)
 {
     Source source;
-    IOStatus s = source.open(target(), f, o);
+    IOStatus s = source.open(target(), f, o, keyring);
     if (!s.ok()) return s;
     if (source.header.format == Format::RECORDS) return not_authentic(f, 0);
     if (source.header.format == Format::PAGES)
@@ -623,7 +660,7 @@ IOStatus EncryptedFileSystem::NewSequentialFile(const std::string &f, const File
                                                 IODebugContext *d)
 {
     Source source;
-    IOStatus s = source.open(target(), f, FileOptions());
+    IOStatus s = source.open(target(), f, FileOptions(), keyring);
     if (!s.ok()) return s;
     if (source.header.format == Format::RECORDS)
         return open_as<RecordReader>(std::move(source), keyring, r);
@@ -648,7 +685,7 @@ IOStatus EncryptedFileSystem::GetFileSize(const std::string &f, const IOOptions 
     bool is_manifest = name_of(f).starts_with("MANIFEST");
     if (!s.ok() || (format_for(f) != Format::PAGES && !is_manifest)) return s;
     Source source;
-    s = source.open(target(), f, FileOptions());
+    s = source.open(target(), f, FileOptions(), keyring);
     if (s.ok() && source.header.format == Format::RECORDS && is_manifest)
         return source.record_bytes(size);
     return s.ok() && source.header.format == Format::PAGES ? source.data_bytes(size) : s;
@@ -704,7 +741,7 @@ IOStatus EncryptedFileSystem::find_plain_files(const std::string &path)
             s = target()->DeleteFile(path + "/" + names[i], IOOptions(), nullptr);
         if (!name.ends_with(".sst") && !name.starts_with("MANIFEST")) continue;
         Source source;
-        s = source.open(target(), path + "/" + names[i], FileOptions());
+        s = source.open(target(), path + "/" + names[i], FileOptions(), keyring);
         if (s.ok() && source.header.format == Format::PLAIN)
             plain_total += plain_sizes[names[i]] = source.disk_bytes;
         if (!s.ok() && target()->FileExists(source.name, IOOptions(), nullptr).IsNotFound())

@@ -4,7 +4,7 @@
  *
  * An encrypted file starts with magic:8 and the id of its own key (32 bytes, crypto/keyring.h). A
  * file without the magic is unencrypted and is read as it is, unless the keyring forbids plaintext.
- * There are two formats:
+ * A damaged magic, or one flipped bit in the id, is corrected by trial. There are two formats:
  *
  * - An SST is written once and read at random. It consists of pages of 4096 bytes, each of which
  *   ends with a tag. The header counts towards the first page. The last page is always shorter than

@@ -9,10 +9,11 @@
 #include <fcntl.h>
 #include <glob.h>
 
-#define PAGE_BYTES  4096
-#define VALUE_BYTES 300
-#define POLLS_MAX   12000 /* Of 10 ms each. */
-#define MASTER_KEY  "000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f\n"
+#define PAGE_BYTES   4096
+#define HEADER_BYTES 40
+#define VALUE_BYTES  300
+#define POLLS_MAX    12000 /* Of 10 ms each. */
+#define MASTER_KEY   "000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f\n"
 
 struct store {
     char dir[64], error[512];
@@ -392,7 +393,7 @@ TEST(a_changed_byte_in_the_manifest_is_never_taken_for_a_torn_write)
     struct store s;
     size_t last;
     struct file f = two_batches(&s, &last);
-    for (size_t at = 0; at < f.data.size; at += at >= last && at < last + 8 ? 1 : 7) {
+    for (size_t at = HEADER_BYTES; at < f.data.size; at += at >= last && at < last + 8 ? 1 : 7) {
         f.data.data[at] ^= 4;
         file_store(f.path, buf_bytes(&f.data));
         expect_refusal(&s, "damaged");
@@ -403,6 +404,28 @@ TEST(a_changed_byte_in_the_manifest_is_never_taken_for_a_torn_write)
     expect_rows(&s, rows_of(0, 10, 2));
     buf_deinit(&f.data);
     store_deinit(&s);
+}
+
+/* The second bit of byte 6 turns the magic of one format into that of the other. */
+TEST(a_flipped_bit_in_the_header_of_a_file_loses_nothing)
+{
+    static const char *const patterns[] = {"*.sst", "MANIFEST*"};
+    static const size_t offsets[] = {0, 6, 8, 12, HEADER_BYTES - 1};
+    for (size_t i = 0; i < 2 * sizeof offsets / sizeof *offsets; i++) {
+        struct store s;
+        store_init(&s);
+        reopen(&s);
+        ingest(&s, rows_of(0, i < 4 ? 1 : 50, 1));
+        store_close(&s);
+        struct file f = newest(&s, patterns[i % 2], 0);
+        f.data.data[offsets[i / 2]] ^= 2;
+        file_store(f.path, buf_bytes(&f.data));
+        reopen(&s);
+        expect_rows(&s, rows_of(0, i < 4 ? 1 : 50, 1));
+        assert_int_equal(s.engine->ops->plain_bytes(s.engine), 0);
+        buf_deinit(&f.data);
+        store_deinit(&s);
+    }
 }
 
 /* ---- damaged SSTs ---- */
