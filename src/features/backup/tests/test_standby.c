@@ -839,6 +839,19 @@ TEST(a_standby_behind_lost_log_reloads_a_newer_full_backup_despite_failovers, CI
     }
 }
 
+TEST(a_standby_that_has_begun_to_wipe_its_data_no_longer_needs_the_backup, CI)
+{
+    struct pair t;
+    struct scratch scratch[3];
+    lose_log(&t, scratch);
+    AWAIT(&t.b, !status(&t.b)->state.point_ms);
+    set_reachable(t.b.source, false);
+    AWAIT(&t.b, status(&t.b)->state.point_ms);
+    client_check(t.b.client, "HGET d2 t", "$3\r\nnew\r\n");
+    assert_true(expect_total(t.b.client));
+    stop(&t);
+}
+
 TEST(a_standby_stops_at_a_gap)
 {
     struct pair t;
