@@ -16,7 +16,8 @@ cli_main = files(
   'admin/key_cmd.c', 'admin/node_cmd.c', 'admin/recover_cmd.c',
   'admin/set_cmd.c', 'admin/wal_cmd.c', 'local/cluster_cmd.c',
   'completion.c', 'main.c', 'server/bugs.c', 'server/command_line.c',
-  'server/audit_file.c', 'server/quarantine.c', 'server/run.c', 'server/security.c',
+  'server/audit_file.c', 'server/quarantine.c', 'server/quarantine_keys.c',
+  'server/run.c', 'server/security.c',
   'server/encryption.c', 'server/rescue_file.c', 'server/redis_files.c', 'server/server_cmd.c',
   'server/fetch.c', 'server/lanes.c', 'server/supervisor.c')
 cli_main += files('server/file_system.c', 'server/restore_dir.c')

@@ -255,6 +255,35 @@ static int replace_file(struct io *io, struct bytes copy)
     return error ? error : io_file_rename(io, NEW_FILE, KEYRING_FILE);
 }
 
+/* Returns a copy of the keys, optionally with a new one. */
+static struct data_keys data_keys_copy(const struct data_keys *from, struct master_keys *masters,
+                                       bool adds_key)
+{
+    struct data_keys d = *from;
+    adds_key &= from->count < DATA_KEYS_MAX;
+    d.count += adds_key;
+    d.key = mem_alloc(d.count * sizeof *d.key);
+    if (from->count) memcpy(d.key, from->key, from->count * sizeof *d.key);
+    if (adds_key) master_keys_random(masters, &d.key[d.count - 1], sizeof *d.key);
+    return d;
+}
+
+bool keyring_file_rotate(struct bytes file, struct master_keys *masters, struct buf *out,
+                         char *error, size_t error_size)
+{
+    struct keyring k = {.masters = masters};
+    bool good = decrypt_file(&k, file, error, error_size);
+    if (good && k.saved_master_id != master_keys_current_id(masters)) {
+        SCOPED_BUF copy = {0};
+        struct data_keys d = data_keys_copy(&k.data, masters, true);
+        copy_encode(masters, &d, &copy);
+        data_keys_deinit(&d);
+        for (size_t i = 0; i < COPIES; i++) buf_append_bytes(out, buf_bytes(&copy));
+    }
+    data_keys_deinit(&k.data);
+    return good;
+}
+
 /* Brings the file up to date with `masters`. A new master key gets a new data key, so that the old
  * master key and an old copy of the file cannot decrypt later files. The caller holds k->saving. */
 static bool save_with(struct keyring *k, struct master_keys *masters, bool forbid_plaintext,
@@ -263,13 +292,9 @@ static bool save_with(struct keyring *k, struct master_keys *masters, bool forbi
     uint64_t master_id = master_keys_current_id(masters);
     bool adds_key = !k->data.count || master_id != k->saved_master_id;
     if (!adds_key && !k->needs_repair && !forbid_plaintext) return true;
-    if (k->data.count == DATA_KEYS_MAX) adds_key = false;
 
-    struct data_keys d = {.count = k->data.count + adds_key,
-                          .forbids_plaintext = k->data.forbids_plaintext || forbid_plaintext};
-    d.key = mem_alloc(d.count * sizeof *d.key);
-    if (k->data.count) memcpy(d.key, k->data.key, k->data.count * sizeof *d.key);
-    if (adds_key) master_keys_random(masters, &d.key[d.count - 1], sizeof *d.key);
+    struct data_keys d = data_keys_copy(&k->data, masters, adds_key);
+    d.forbids_plaintext |= forbid_plaintext;
     struct buf copy = {0};
     copy_encode(masters, &d, &copy);
     int failed = replace_file(k->io, buf_bytes(&copy));

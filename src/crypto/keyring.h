@@ -13,6 +13,7 @@
 
 #define KEYRING_FILE "keys"
 
+struct buf;
 struct io;
 struct keyring;
 
@@ -34,6 +35,10 @@ bool keyring_load(struct io *io, struct master_keys *masters, struct keyring **o
  * contents of a file of keys. */
 bool keyring_file_check(struct bytes file, struct master_keys *masters, char *error,
                         size_t error_size);
+/* Appends to `out` a file with the keys of `file`, wrapped by the current master key. Appends
+ * nothing if `file` is wrapped by it already. Returns false like keyring_file_check. */
+[[nodiscard]] bool keyring_file_rotate(struct bytes file, struct master_keys *masters,
+                                       struct buf *out, char *error, size_t error_size);
 /* Returns true if the data directory has no file of keys yet. */
 bool keyring_is_new(const struct keyring *k);
 /* Writes the file if it is missing, partly damaged or not wrapped by the current master key.

@@ -166,6 +166,39 @@ def a_cluster_turns_encryption_on_node_by_node_and_rotates_its_key_under_load(en
     expect_planted_data(c, first)
 
 
+@scenario(backends=("epoll",), real_timers=True)
+def a_rotation_includes_the_data_that_was_set_aside(env):
+    keys = [new_key(env, name) for name in ("first", "second", "third")]
+    key_file = pathlib.Path(keys[0][0])
+    texts = [pathlib.Path(path).read_text(encoding="ascii") for path, _ in keys]
+    c = env.cluster(nodes=1, groups=1, log_mib=8)
+    node = c.nodes[0]
+    node.extra = ["--encryption-key-file", str(key_file)]
+    c.up()
+    node.kill()
+    copy = shutil.copytree(node.dir, f"{env.dir}/copy")
+    folders = [shutil.copytree(copy, f"{node.dir}/{name}") for name in ("aside-recovery-1", "aside-recovery-1/lane-1")]
+
+    def expect_readable(key):
+        for folder in folders:
+            run([env.synod, "log", "check", folder, "--encryption-key-file", key], check=True)
+
+    key_file.write_text(texts[1] + texts[0], encoding="ascii")
+    node.start()
+    c.wait_ready()
+    expect_readable(keys[1][0])
+
+    os.mkdir(obstacle := f"{folders[1]}/keys.new")
+    key_file.write_text(texts[2] + texts[1], encoding="ascii")
+    node.signal(signal.SIGHUP)
+    until(20, "the reload fails", lambda: info(node)["encryption_reload_failed"] == "1")
+    expect(info(node)["encryption_key_id"] == keys[1][1] and folders[1] in node.log_text())
+    os.rmdir(obstacle)
+    node.signal(signal.SIGHUP)
+    until(20, "the node uses the new key", lambda: info(node)["encryption_key_id"] == keys[2][1])
+    expect_readable(keys[2][0])
+
+
 def write_and_back_up(c, value):
     """Returns a restorable time at which the key "step" has `value`."""
     expect(c.execute("SET", "step", value) == b"OK", "SET failed")

@@ -1,5 +1,6 @@
 #include "cli/server/encryption.h"
 #include "cli/server/quarantine.h"
+#include "cli/server/quarantine_keys.h"
 #include "store/wal.h"
 
 #include <inttypes.h>
@@ -34,6 +35,18 @@ static bool keeps_key(struct master_keys *fresh, uint64_t in_use, char *why, siz
     return false;
 }
 
+/* The quarantines come first, so that the node reports the new key only once nothing on its disk
+ * needs the previous one. Frees `fresh` if it returns false. */
+static bool rotate_quarantines(const struct encryption *e, struct master_keys *fresh, char *why,
+                               size_t why_size)
+{
+    if (quarantine_keys_rotate(e->options->data_dir, fresh, why, why_size) !=
+        QUARANTINE_KEYS_FAILED)
+        return true;
+    master_keys_free(fresh);
+    return false;
+}
+
 static void reload_run(void *ctx) /* on a pool thread */
 {
     struct encryption *e = ctx;
@@ -42,6 +55,7 @@ static void reload_run(void *ctx) /* on a pool thread */
     char why[512];
     if (!key_source_load(&e->options->keys, &fresh, why, sizeof why) ||
         !keeps_key(fresh, previous, why, sizeof why) ||
+        !rotate_quarantines(e, fresh, why, sizeof why) ||
         !keyring_rotate(e->keyring, fresh, why, sizeof why)) {
         e->result_level = LOG_LEVEL_ERROR;
         snprintf(e->result, sizeof e->result,
@@ -84,9 +98,16 @@ void encryption_reload(struct encryption *e)
     io_work(e->io, &e->work);
 }
 
-void encryption_count_quarantines(struct encryption *e)
+void encryption_check_quarantines(struct encryption *e)
 {
-    if (e->keyring) e->plaintext_quarantines = quarantine_count(e->options->data_dir, true);
+    char why[512];
+    if (!e->keyring) return;
+    enum quarantine_keys_result result = quarantine_keys_rotate(
+        e->options->data_dir, keyring_master_keys(e->keyring), why, sizeof why);
+    e->reload_failed = result == QUARANTINE_KEYS_FAILED;
+    if (result != QUARANTINE_KEYS_CURRENT)
+        e->log(NULL, e->reload_failed ? LOG_LEVEL_ERROR : LOG_LEVEL_WARN, why);
+    e->plaintext_quarantines = quarantine_count(e->options->data_dir, true);
     if (e->plaintext_quarantines)
         e->log(
             NULL, LOG_LEVEL_WARN,

@@ -27,9 +27,9 @@ struct encryption {
  * this before anything else uses the data directory. Returns false with a message on failure. A
  * missing or wrong key changes nothing on disk. */
 bool encryption_open(struct encryption *e, struct io *io, char *error, size_t error_size);
-/* Looks for quarantines (quarantine.h) with unencrypted data, and warns about them. Call it once at
- * startup, after any new quarantine was created. */
-void encryption_count_quarantines(struct encryption *e);
+/* Gives the current master key to the quarantines (quarantine.h), and warns about those with
+ * unencrypted data. Call it once at startup, after any new quarantine was created. */
+void encryption_check_quarantines(struct encryption *e);
 /* Starts reading the master keys again on a pool thread, and rotates to the first one. Logs the
  * result. After a failure, the previous keys stay in use. */
 void encryption_reload(struct encryption *e);

@@ -22,7 +22,6 @@
 #include <unistd.h>
 
 #define IDENTITY            "identity"
-#define QUARANTINE_PREFIX   "aside-"
 #define KEYS_FILE_BYTES_MAX (8 << 20)
 
 /* On a volume of its own, the data directory contains lost+found, which only root may move. */
@@ -65,8 +64,8 @@ static int copy_identity(int from, int to)
     return failed;
 }
 
-/* The node keeps its data keys, and the quarantine gets a link to them. The node only ever replaces
- * that file, so the quarantine's copy does not change. */
+/* The node keeps its data keys, and the quarantine gets a link to them. That file is only ever
+ * replaced, so a change of one copy does not affect the other. */
 static int link_keys(int from, int to)
 {
     bool linked = linkat(from, KEYRING_FILE, to, KEYRING_FILE, 0) == 0;
@@ -115,19 +114,26 @@ static bool is_quarantine(const char *name)
            strspn(name + prefix, "0123456789abcdef") == 16;
 }
 
-static bool has_only_encrypted_data(int dir, const char *name)
+int quarantine_read_keys(int dir, const char *name, struct buf *out)
 {
     char path[PATH_MAX];
-    struct stat st;
-    SCOPED_BUF file = {0};
+    ssize_t size;
     snprintf(path, sizeof path, "%s/" KEYRING_FILE, name);
     int fd = openat(dir, path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0) return false;
-    if (fstat(fd, &st) == 0 && st.st_size > 0 && st.st_size <= KEYS_FILE_BYTES_MAX &&
-        read(fd, buf_reserve(&file, (size_t)st.st_size), (size_t)st.st_size) == st.st_size)
-        file.size = (size_t)st.st_size;
+    if (fd < 0) return -errno;
+    while ((size = read(fd, buf_reserve(out, IO_BLOCK), IO_BLOCK)) > 0 &&
+           out->size < KEYS_FILE_BYTES_MAX)
+        out->size += (size_t)size;
+    int failed = size < 0 ? -errno : 0;
     close(fd);
-    return keyring_file_forbids_plaintext(buf_bytes(&file));
+    return failed;
+}
+
+static bool has_only_encrypted_data(int dir, const char *name)
+{
+    SCOPED_BUF file = {0};
+    return !quarantine_read_keys(dir, name, &file) &&
+           keyring_file_forbids_plaintext(buf_bytes(&file));
 }
 
 /* Returns true for a quarantine with data, even if an operator has changed the end of its name. The

@@ -10,6 +10,8 @@
 #include "base/log_level.h"
 #include "node/host_info.h"
 
+#define QUARANTINE_PREFIX "aside-"
+
 /* If the data directory `dir` is marked as rolled back (reverted to an older state, as by restoring
  * a VM snapshot), moves its files to a subdirectory so that the node starts empty. Otherwise does
  * nothing. Call it before opening the storage engine. A call after a crash completes an interrupted
@@ -27,6 +29,9 @@ bool quarantine_lane(const char *dir, const char *lane_dir, bool has_replicas, l
 /* Counts the quarantines in the data directory `dir`, or only those whose data was not completely
  * encrypted when it was set aside. */
 uint32_t quarantine_count(const char *dir, bool only_plaintext);
+/* Reads the file of data keys in the folder `name` of the open directory `dir`. Returns 0 or a
+ * negative errno. */
+[[nodiscard]] int quarantine_read_keys(int dir, const char *name, struct buf *out);
 /* Sets info->set_aside and info->lost_writes. */
 void quarantine_describe(const char *dir, struct node_host_info *info);
 /* Implements node_callbacks.delete_set_aside. An operator who has renamed a quarantine wants to

@@ -529,7 +529,7 @@ static bool open_host_and_engine(struct server *s, const struct server_options *
         store_open(host_io(s->host), o->data_dir, engine, log_line, error, error_size);
     s->engine = store.engine;
     s->is_damaged = store.verdict == DIRECTORY_DAMAGED;
-    if (s->engine) encryption_count_quarantines(&s->encryption);
+    if (s->engine) encryption_check_quarantines(&s->encryption);
     return s->engine != NULL;
 }
 
