@@ -21,7 +21,7 @@ constexpr int64_t CLUSTER_VERSION_NEEDED = 28;
 
 struct loss {
     json_t *status;
-    bool is_planned[SLOT_COUNT + 1], is_reported[SLOT_COUNT];
+    bool is_planned[SLOT_COUNT], is_reported[SLOT_COUNT];
     uint64_t keys;
     int64_t needed_ms; /* An earlier restore point cannot supply any of the keys. */
     uint64_t progress_ms;
@@ -72,16 +72,34 @@ static const struct client_reply *call(struct client *c, const char *verb, int f
     return client_wait(c);
 }
 
-/* Takes a node's steps in the slots [first, end). Sets *is_busy if some must be repeated. */
-static int take_steps(struct loss *l, struct client *c, const char *verb, int first, int end,
+/* A lost range ends at readable keys, so it can grow beyond the plan if those have been deleted.
+ * The further slots need no confirmation as long as they cost no key. */
+static int extend_plan(struct loss *l, const struct client_reply *step)
+{
+    const struct client_reply *item = step->items;
+    if (item[3].integer || step->count > 4)
+        return cli_fail("further keys have become unreadable, and were not deleted; run this "
+                        "command again to list them");
+    memset(l->is_planned + item[0].integer, true, (size_t)(item[1].integer - item[0].integer));
+    return EXIT_DONE;
+}
+
+/* Takes a node's steps in the slots [first, end), which are either all planned or all not. Sets
+ * *is_busy if some must be repeated. */
+static int take_steps(struct loss *l, struct client *c, bool applies, int first, int end,
                       bool *is_busy)
 {
     const struct client_reply *r;
+    bool is_planned = l->is_planned[first];
+    const char *verb = applies && is_planned ? "APPLY" : "PLAN";
     while ((r = call(c, verb, first, end)) && r->type == CLIENT_ARRAY && r->count >= 4) {
         if (r->items[0].integer < first || r->items[1].integer <= first ||
             r->items[1].integer > end)
             return cli_fail("the node's reply is malformed; use the same release as the cluster");
-        report_step(l, r);
+        if (is_planned)
+            report_step(l, r);
+        else if (extend_plan(l, r) != EXIT_DONE)
+            return EXIT_FAILED;
         first = (int)r->items[1].integer;
     }
     *is_busy |= !r || r->type == CLIENT_ERROR;
@@ -102,8 +120,8 @@ static int64_t info_number(struct client *c, const char *section, const char *fi
     return text[0] ? strtoll(text, NULL, 10) : -1;
 }
 
-/* Takes the steps for the planned slots on one node. Sets *is_damaged unless the node is intact. */
-static int visit_node(struct loss *l, const char *address, const char *verb, bool *is_busy,
+/* Takes the steps on one node. Sets *is_damaged unless the node is intact. */
+static int visit_node(struct loss *l, const char *address, bool applies, bool *is_busy,
                       bool *is_damaged)
 {
     char error[256];
@@ -115,9 +133,9 @@ static int visit_node(struct loss *l, const char *address, const char *verb, boo
         status = cli_fail("the node at %s runs an earlier release, which would also delete "
                           "readable keys; restart it with this release, and run this command again",
                           address);
-    for (int first = 0, end; c && first < SLOT_COUNT && status == EXIT_DONE; first = end + 1) {
-        for (end = first; l->is_planned[end];) end++;
-        if (end > first) status = take_steps(l, c, verb, first, end, is_busy);
+    for (int first = 0, end; c && first < SLOT_COUNT && status == EXIT_DONE; first = end) {
+        for (end = first; end < SLOT_COUNT && l->is_planned[end] == l->is_planned[first];) end++;
+        status = take_steps(l, c, applies, first, end, is_busy);
     }
     *is_busy |= !c;
     *is_damaged |= !c || info_number(c, "everything", "engine_files_damaged") ||
@@ -136,8 +154,7 @@ static int visit_nodes(struct loss *l, bool applies, bool *is_damaged)
         bool is_busy = *is_damaged = false;
         STATUS_EACH (n, l->status, "nodes") {
             if (!status_flag(n, "up")) continue;
-            int status = visit_node(l, status_text(n, "address"), applies ? "APPLY" : "PLAN",
-                                    &is_busy, is_damaged);
+            int status = visit_node(l, status_text(n, "address"), applies, &is_busy, is_damaged);
             if (status != EXIT_DONE) return status;
         }
         if (!is_busy && !(applies && *is_damaged)) return EXIT_DONE;
@@ -174,7 +191,8 @@ static int check_backup(const struct loss *l, const char *at)
         return cli_fail("cannot read the state of the backup; nothing was changed");
     if (point_ms && point_ms >= l->needed_ms)
         return cli_fail("the backup has these keys, so nothing was changed; run "
-                        "`synod repair --from TARGET`");
+                        "`synod repair --from TARGET`. If the backup is destroyed or damaged, "
+                        "repeat this command with --without-backup");
     return EXIT_DONE;
 }
 
@@ -189,7 +207,7 @@ static bool confirm(const struct loss *l, bool yes)
     return terminal_confirm(" for good: ");
 }
 
-int accept_loss(const char *at, bool yes)
+int accept_loss(const char *at, bool yes, bool without_backup)
 {
     static struct loss l;
     bool is_damaged = false;
@@ -207,7 +225,7 @@ int accept_loss(const char *at, bool yes)
                           "`synod doctor`. If a group has no leader because no replica can read "
                           "its records or the cluster map, run `synod repair --from TARGET`, or "
                           "without a backup stop the nodes and run `synod recover --salvage`");
-    if (status == EXIT_DONE && has_loss) status = check_backup(&l, at);
+    if (status == EXIT_DONE && has_loss && !without_backup) status = check_backup(&l, at);
     if (status == EXIT_DONE && has_loss && !confirm(&l, yes))
         status = cli_fail("the loss was not confirmed; nothing was changed");
     if (status == EXIT_DONE) puts(has_loss ? "Deleting:" : "  none");

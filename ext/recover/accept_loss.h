@@ -5,7 +5,8 @@
 #include <stdbool.h>
 
 /* Lists the keys, waits for a confirmation unless `yes` is set, and deletes them in the cluster at
- * the address `at`. Blocks until the damaged files are gone. Returns the exit status. */
-int accept_loss(const char *at, bool yes);
+ * the address `at`. Refuses if the backup should have them, unless `without_backup` is set. Blocks
+ * until the damaged files are gone. Returns the exit status. */
+int accept_loss(const char *at, bool yes, bool without_backup);
 
 #endif

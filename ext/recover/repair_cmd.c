@@ -78,7 +78,16 @@ static bool show_replay(void *ctx, uint64_t done_bytes, uint64_t total_bytes)
     return true;
 }
 
-static int replay(struct repair *r, const struct catalog *catalog)
+static int fail_to_read(const char *problem)
+{
+    return cli_fail("%s. If the backup cannot be made readable again, give the keys up with `synod "
+                    "repair --accept-loss --without-backup`; `synod restore --to TIME --at "
+                    "HOST:PORT` can then copy older values from an intact restore point",
+                    problem);
+}
+
+/* If the log is damaged, an earlier restore point is as good, provided that it includes `ts`. */
+static int replay(struct repair *r, const struct catalog *catalog, uint64_t ts)
 {
     struct replay_result result;
     close_rows(r);
@@ -97,6 +106,7 @@ static int replay(struct repair *r, const struct catalog *catalog)
     progress_begin(&r->bar, stderr, "reading");
     bool good = replay_run(&(struct replay_options){.catalog = catalog,
                                                     .to_ms = r->point_ms,
+                                                    .accepts_earlier = !is_beyond,
                                                     .engine = r->engine,
                                                     .is_raw = true,
                                                     .slots = slots,
@@ -106,7 +116,17 @@ static int replay(struct repair *r, const struct catalog *catalog)
                                                     .ctx = r},
                            &result);
     progress_end(&r->bar, good);
-    return good ? EXIT_DONE : cli_fail("%s", result.error);
+    if (!good) return fail_to_read(result.error);
+    if (result.to_ms == r->point_ms) return EXIT_DONE;
+    r->point_ms = result.to_ms;
+    r->rows_ts = commit_ts_last(r->point_ms);
+    if (r->rows_ts >= ts) return EXIT_DONE;
+    char time[DATE_SIZE];
+    (void)snprintf(result.error, sizeof result.error,
+                   "%.300s; the lost keys may have changed after %s, the last restore point before "
+                   "the damage",
+                   result.damage, date_format(r->point_ms, DATE_EXACT, time));
+    return fail_to_read(result.error);
 }
 
 static bool log_reaches(const struct repair *r, const struct catalog *catalog,
@@ -140,12 +160,17 @@ static bool select_own_log(struct repair *r, const struct catalog *catalog,
 }
 
 /* The later restore points of a disputed backup may be those of a copy of the cluster. */
-static int check_undisputed(const struct archive *archive)
+static int open_backup(struct repair *r, struct backup_source *source)
 {
-    struct object_error error;
-    enum archive_result result = dispute_check(archive, &error);
-    if (result == ARCHIVE_OK) return EXIT_DONE;
-    return cli_fail("%s", result == ARCHIVE_REFUSED ? ERR_FOREIGN : error.text);
+    struct object_error error = {};
+    cli_capture_errors(error.text, sizeof error.text);
+    bool is_open = backup_source_open("repair", &r->args, source) == EXIT_DONE;
+    enum archive_result result = is_open ? dispute_check(&source->archive, &error) : ARCHIVE_FAILED;
+    bool good = result == ARCHIVE_OK &&
+                backup_restore_point("repair", source->catalog, NULL, &r->point_ms) == EXIT_DONE;
+    cli_capture_errors(nullptr, 0);
+    if (good) return EXIT_DONE;
+    return result == ARCHIVE_REFUSED ? cli_fail(ERR_FOREIGN) : fail_to_read(error.text);
 }
 
 /* Waits for a restore point that includes the request's commit timestamp, and replays it. */
@@ -155,15 +180,12 @@ static int load_rows(struct repair *r, const struct diff_message *m)
     uint64_t ts = m->position;
     for (uint64_t began_ms = clock_ms();; sleep(1)) {
         struct backup_source source;
-        int status = backup_source_open("repair", &r->args, &source);
-        if (status == EXIT_DONE) status = check_undisputed(&source.archive);
-        if (status == EXIT_DONE)
-            status = backup_restore_point("repair", source.catalog, NULL, &r->point_ms);
+        int status = open_backup(r, &source);
         r->rows_ts = commit_ts_last(r->point_ms);
         bool is_new_enough =
             r->rows_ts >= ts || (status == EXIT_DONE && clock_ms() > began_ms + POINT_WAIT_MS &&
                                  select_own_log(r, source.catalog, m));
-        if (status == EXIT_DONE && is_new_enough) status = replay(r, source.catalog);
+        if (status == EXIT_DONE && is_new_enough) status = replay(r, source.catalog, ts);
         backup_source_close(&source);
         if (status != EXIT_DONE || is_new_enough) return status;
         if (clock_ms() > began_ms + PATIENCE_MS)
@@ -307,20 +329,24 @@ static int cmd_repair(int argc, char **argv)
 {
     json_t *o = NULL;
     struct repair r = {0};
-    bool accepts_loss = false, yes = false;
+    bool accepts_loss = false, yes = false, without_backup = false;
     const struct option options[] = {
         BACKUP_OPTIONS(r.args),
         KEY_OPTIONS(r.args.keys),
         {"accept-loss", OPTION_FLAG, &accepts_loss,
          .help = "Delete them instead, if no backup has them."},
+        {"without-backup", OPTION_FLAG, &without_backup,
+         .help = "Delete them although the cluster has backed them up, because the backup is "
+                 "destroyed or damaged."},
         {"yes", OPTION_FLAG, &yes, .help = "Do not prompt for confirmation."},
         ADMIN_OPTION_AT(r.at),
         {0}};
-    int status = options_parse(&(struct options){usage, options}, argc, argv, NULL);
+    static const struct option_rule rules[] = {{"--without-backup", "--accept-loss"}, {0}};
+    int status = options_parse(&(struct options){usage, options, .rules = rules}, argc, argv, NULL);
     if (status != EXIT_DONE) return status;
     if (accepts_loss == !!r.args.from)
         return cli_usage(argv[0], "either --from or --accept-loss is required");
-    if (accepts_loss) return accept_loss(r.at, yes);
+    if (accepts_loss) return accept_loss(r.at, yes, without_backup);
     struct client *c = admin_connect(r.at);
     status = c ? find_backup_id(&r, c) : EXIT_FAILED;
     if (status == EXIT_DONE && !admin_fetch_status(&c, r.at, &o)) status = EXIT_FAILED;

@@ -149,14 +149,64 @@ def a_backup_that_another_cluster_has_continued_supplies_no_key(env):
     expect(100 in unreadable(node))
 
 
-@scenario(limit=120, backends=("epoll",), real_timers=True)
-def no_key_is_given_up_while_a_node_runs_the_previous_release(env):
-    c = loaded(env, 1, options=["--hold-cluster-version"])
+def with_lost_key(env, **options):
+    """Returns a running cluster of one node that cannot read the key 100, and its `synod repair`."""
+    c = loaded(env, 1, **options)
     flip(node := c.nodes[0], 100)
     node.start()
     c.wait_ready()
     until(60, "the key fails", lambda: "IOERR" in str(node.do("GET", "k:100")))
-    command = [env.synod, "repair", "--accept-loss", "--yes", "--at", f"{node.host}:{node.port}"]
+    return c, [env.synod, "repair", "--at", f"{node.host}:{node.port}"]
+
+
+def await_point(node):
+    now_ms = time.time() * 1000
+    until(60, "the backup is current", lambda: info(node, "backup_last_point_ms") > now_ms)
+
+
+@scenario(limit=120, backends=("epoll",), tag="slow", real_timers=True)
+def keys_can_be_given_up_after_their_backup_was_destroyed(env):
+    c, repair = with_lost_key(env, backup=True)
+    refused([*repair, "--accept-loss", "--yes"], "the backup has these keys", "--without-backup")
+    os.rename(f"{env.dir}/backup", f"{env.dir}/gone")
+    refused([*repair, "--from", f"{env.dir}/backup"], "--accept-loss --without-backup")
+    run([*repair, "--accept-loss", "--without-backup", "--yes"], check=True, timeout=100)
+    c.wait_ready()
+    expect(c.execute("GET", "k:100") is None)
+
+
+@scenario(limit=120, backends=("epoll",), tag="slow", real_timers=True)
+def a_restore_point_before_damage_in_the_backup_supplies_the_keys(env):
+    c, repair = with_lost_key(env, backup=True)
+    refused([*repair, "--accept-loss", "--yes"], "the backup has these keys")
+    await_point(node := c.nodes[0])
+    before = set(pathlib.Path(env.dir).glob("backup/*/data/*"))
+    c.execute("SET", "later", value(0))
+    await_point(node)
+    max(set(pathlib.Path(env.dir).glob("backup/*/data/*")) - before, key=os.path.getsize).unlink()
+    run([*repair, "--from", f"{env.dir}/backup"], check=True, timeout=100)
+    until(60, "every key is readable", lambda: not unreadable(node))
+    expect(c.execute("GET", "later") == value(0))
+
+
+@scenario(limit=120, backends=("epoll",), tag="slow", real_timers=True)
+def one_run_gives_up_the_keys_after_their_neighbours_were_deleted(env):
+    c, repair = with_lost_key(env)
+    until(60, "the loss is known", lambda: isinstance(c.nodes[0].do("SYNOD", "DISCARD", "PLAN", 0, 16384), list))
+    lost = unreadable(c.nodes[0])
+    for i in set(range(KEYS)) - set(lost):
+        c.execute("DEL", f"k:{i}")
+    files = set(pathlib.Path(c.nodes[0].dir).glob("engine/*.sst"))
+    until(60, "the deletes are flushed", lambda: c.execute("SET", f"{{14}}{time.time()}", os.urandom(1 << 20)) and
+          set(pathlib.Path(c.nodes[0].dir).glob("engine/*.sst")) - files)
+    output = run([*repair, "--accept-loss", "--yes"], check=True, timeout=100).stdout
+    expect(f"Gave up {len(lost)} keys" in output, output)
+
+
+@scenario(limit=120, backends=("epoll",), real_timers=True)
+def no_key_is_given_up_while_a_node_runs_the_previous_release(env):
+    c, repair = with_lost_key(env, options=["--hold-cluster-version"])
+    node, command = c.nodes[0], [*repair, "--accept-loss", "--yes"]
     refused(command, "earlier release")
     node.kill()
     node.extra = []
