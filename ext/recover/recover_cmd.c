@@ -58,6 +58,7 @@ struct recover {
     struct recover_survey survey;
     struct backup_source backup;
     int64_t backup_ms;      /* 0 if no backup is used */
+    bool has_majority;      /* The nodes could serve without a recovery. */
     bool is_set_back;       /* The disks have lost writes that the backup has. */
     bool has_two_histories; /* They have also had other writes since, and are left out. */
     struct recovery_plan plan;
@@ -103,8 +104,9 @@ static uint64_t newest_survivor_ts(const struct recover_survey *s)
     return ts;
 }
 
-/* A survivor that only lags also lacks entries and coordinators. It takes a majority, or a dispute
- * that the cluster has opened after its restart, to show that the disks were set back. */
+/* A survivor that only lags also lacks entries and coordinators. It takes a majority, a later
+ * entry, or a dispute that the cluster has opened after its restart, to show that the disks were
+ * set back. */
 static void compare_with_backup(struct recover *r, enum recover_majority majority)
 {
     const struct recover_survey *s = &r->survey;
@@ -112,8 +114,9 @@ static void compare_with_backup(struct recover *r, enum recover_majority majorit
     if (!point_ms) return;
     struct recovery_input input = {s->survivors, s->count, r->backup.catalog};
     bool has_restarted = is_fenced(r) && is_disputed(r);
-    r->is_set_back =
-        has_restarted || (majority == MAJORITY_ON_DISKS && recovery_backup_is_ahead(&input));
+    r->has_majority = majority != MAJORITY_LOST;
+    r->is_set_back = has_restarted || ((majority == MAJORITY_ON_DISKS || !r->has_majority) &&
+                                       recovery_backup_is_ahead(&input, r->has_majority));
     r->has_two_histories =
         has_restarted || (r->is_set_back && newest_survivor_ts(s) > archive_ts_of_ms(point_ms));
 }
@@ -371,8 +374,10 @@ static void print_loss(const struct recover *r)
                plan->other_history->survivor->name, plan->other_history->record.group);
     if (r->has_two_histories)
         printf("That includes all writes since the disks were set back, up to %s.\nTo keep those "
-               "instead, start the nodes, and send SYNOD BACKUP FORK.\n",
-               time_of(newest_survivor_ts(&r->survey), newest));
+               "instead, %s.\n",
+               time_of(newest_survivor_ts(&r->survey), newest),
+               r->has_majority ? "start the nodes, and send SYNOD BACKUP FORK"
+                               : "add --without-backup");
     if (plan->limit == RECOVERY_UNPROVEN)
         printf("Some slots have data up to %s, but %s.\nWith --mix-times that data is kept, "
                "although earlier writes may be missing.\n",

@@ -3,6 +3,7 @@
 #include "base/array.h"
 #include "base/io_psk.h"
 #include "cli/server/lanes.h"
+#include "cli/server/restore_dir.h"
 #include "cli/server/security.h"
 #include "cli/server/store_open.h"
 #include "node/cluster/map_file.h"
@@ -111,13 +112,16 @@ static int identify(struct directory *d, struct bytes rows)
     return fail_without_identity(d);
 }
 
-static int read_directory(struct recover_survey *s, struct directory *d)
+/* With `has_sibling`, another lane of the same host has been read. Its cluster and the newest map
+ * stand in for this lane's own files. */
+static int read_directory(struct recover_survey *s, struct directory *d, bool has_sibling)
 {
     struct survivor *v = &d->survivor;
     SCOPED_BUF map = {0};
     char error[sizeof d->damage] = "";
     if (open_keys(s, d) != EXIT_DONE) return EXIT_FAILED;
     if (!d->identity.node) d->identity.cluster = map_file_cluster(v->io, v->keyring);
+    if (!d->identity.cluster && has_sibling) d->identity.cluster = s->cluster;
     if (!d->identity.cluster) return fail_without_identity(d);
     if (s->cluster && s->cluster != d->identity.cluster)
         return cli_fail("'%s' and '%s' belong to different clusters; leave one out, or move this "
@@ -125,6 +129,7 @@ static int read_directory(struct recover_survey *s, struct directory *d)
                         directory_at(s, 0)->path, d->path);
     s->cluster = d->identity.cluster;
     map_file_read(v->io, v->keyring, s->cluster, &map);
+    if (!map.size && !d->identity.node) buf_append_bytes(&map, buf_bytes(&s->map));
     v->map = buf_bytes(&map);
     v->node = d->identity.node;
     v->is_witness = d->identity.witness;
@@ -153,7 +158,15 @@ static bool has_node(const char *dir, unsigned lane)
     return access(map, F_OK) == 0 || lanes_has_directory(dir, lane);
 }
 
-static int add_lane(struct recover_survey *s, const char *dir, unsigned lane, struct host *host)
+static bool has_only_data(const char *dir, unsigned lane)
+{
+    char path[PATH_MAX];
+    lanes_directory(dir, lane, path);
+    return !has_node(dir, lane) && restore_dir_has_data(path);
+}
+
+static int add_lane(struct recover_survey *s, const char *dir, unsigned lane, struct host *host,
+                    bool has_sibling)
 {
     struct directory *d = mem_zalloc(sizeof *d);
     char error[512];
@@ -173,7 +186,7 @@ static int add_lane(struct recover_survey *s, const char *dir, unsigned lane, st
     else if (identity == IDENTITY_E_IO)
         status = fail_without_identity(d);
     else if (d->identity.bootstrapped)
-        status = read_directory(s, d);
+        status = read_directory(s, d, has_sibling);
     if (status != EXIT_DONE || !d->identity.bootstrapped) return directory_free(d), status;
     ARRAY_RESERVE(s->survivors, s->capacity, s->count + 1);
     s->survivors[s->count++] = &d->survivor;
@@ -184,12 +197,22 @@ int recover_survey_add(struct recover_survey *s, const char *dir, struct host *h
 {
     int status = EXIT_DONE;
     size_t first = s->count;
-    if (!host && !has_node(dir, 0))
+    if (!host && !has_node(dir, 0) && !(has_only_data(dir, 0) && lanes_exist(dir)))
         return cli_fail("cannot use '%s' as a node's data directory: its identity file: %s; check "
                         "the path, and give the directory the same owner as this host's",
                         dir, strerror(errno));
     for (unsigned lane = 0; status == EXIT_DONE && lane < RING_LANES_MAX; lane++)
-        if (has_node(dir, lane)) status = add_lane(s, dir, lane, lane ? NULL : host);
+        if (has_node(dir, lane))
+            status = add_lane(s, dir, lane, lane ? NULL : host, s->count > first);
+    for (unsigned lane = 0; status == EXIT_DONE && lane < RING_LANES_MAX; lane++) {
+        if (!has_only_data(dir, lane)) continue;
+        if (s->count > first)
+            status = add_lane(s, dir, lane, lane ? NULL : host, true);
+        else
+            printf("LEFT OUT: lane %u of %s, which has data but neither `identity` nor `ring`.\n"
+                   "Put one of those files back to use it.\n",
+                   lane, dir);
+    }
     for (size_t i = first; i < s->count; i++)
         ((struct directory *)s->survivors[i])->is_copy = !host;
     if (status == EXIT_DONE && !host && s->count == first)

@@ -198,7 +198,15 @@ static void choose_log(struct planner *p, uint16_t slot)
     if (!at) p->log[p->log_count++] = best->log;
 }
 
-static bool lacks_archived_entry(const struct recovery_input *in, uint16_t slot)
+static uint64_t last_chosen_ts(const struct survivor_replica *r)
+{
+    size_t count = r->count;
+    while (count > r->in_base && r->log[count - 1].id.position > r->chosen) count--;
+    return count > r->in_base ? r->log[count - 1].ts : r->record.commit_ts;
+}
+
+/* With `has_later`, a survivor must also have a chosen entry after the archived one. */
+static bool lacks_archived_entry(const struct recovery_input *in, uint16_t slot, bool has_later)
 {
     struct catalog_span archived = catalog_span_at(in->catalog, slot);
     bool has_slot = false;
@@ -209,16 +217,18 @@ static bool lacks_archived_entry(const struct recovery_input *in, uint16_t slot)
             if (c.span.is_behind || c.span.from_ts > archived.shipped_ts ||
                 log_continues(&c, archived.shipped_ts))
                 return false;
-            has_slot = true;
+            has_slot |=
+                !has_later || (c.log->origin == RECORD_READ && !c.log->is_forked &&
+                               u64_min(last_chosen_ts(c.log), c.span.to_ts) > archived.shipped_ts);
         }
     }
     return has_slot;
 }
 
-bool recovery_backup_is_ahead(const struct recovery_input *in)
+bool recovery_backup_is_ahead(const struct recovery_input *in, bool is_majority)
 {
     for (uint16_t slot = 0; slot < ARCHIVE_SLOTS; slot = catalog_span_at(in->catalog, slot).slot_hi)
-        if (lacks_archived_entry(in, slot)) return true;
+        if (lacks_archived_entry(in, slot, !is_majority)) return true;
     return false;
 }
 
@@ -444,13 +454,6 @@ static void list_replicas(struct planner *p)
             p->replica[p->replica_count++] = r;
         }
     }
-}
-
-static uint64_t last_chosen_ts(const struct survivor_replica *r)
-{
-    size_t count = r->count;
-    while (count > r->in_base && r->log[count - 1].id.position > r->chosen) count--;
-    return count > r->in_base ? r->log[count - 1].ts : r->record.commit_ts;
 }
 
 /* The newest log of a group has all chosen entries, unless a disk has lost some of them. */

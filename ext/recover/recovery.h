@@ -83,9 +83,10 @@ struct recovery_plan {
     size_t part_count;
 };
 
-/* Returns true if the backup has an entry that none of the survivors with its slot has. If they are
- * a majority of every group, their disks were set back. */
-bool recovery_backup_is_ahead(const struct recovery_input *input);
+/* Returns true if the disks were set back: the backup has an entry that none of the survivors with
+ * its slot has. Unless they are a majority of every group, they may merely lag, so one of them must
+ * also have a later entry that was chosen. */
+bool recovery_backup_is_ahead(const struct recovery_input *input, bool is_majority);
 
 /* Returns what recovery_plan.other_history would be. */
 const struct survivor_replica *recovery_other_history(const struct recovery_input *input);

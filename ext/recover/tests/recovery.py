@@ -145,6 +145,22 @@ def all_lanes_of_a_host_are_recovered_at_once(env):
     c.await_lanes()
 
 
+@scenario(limit=120, backends=EPOLL, tag="slow", real_timers=True)
+def a_lane_without_its_identity_and_its_map_is_recovered(env):
+    c = seeded(env, False, nodes=1, groups=4, cores=2)
+    c.await_lanes()
+    (n,) = c.nodes
+    until(60, "both lanes lead a group", lambda: len({g["leader"] for g in n.status()["groups"]} - {0, None}) == 2)
+    write(n, "k")
+    n.kill()
+    shutil.copytree(n.dir, whole := f"{env.dir}/whole")
+    for lane in "lane-1", ".":
+        shutil.rmtree(n.dir), shutil.copytree(whole, n.dir)
+        for name in "identity", "ring":
+            os.unlink(f"{n.dir}/{lane}/{name}")
+        expect("Recovered 101 keys" in (output := recover(n, "--salvage")), output)
+
+
 def recovers_a_busy_bank(env, survivors, backup, **layout):
     c = seeded(env, backup, **layout)
     with Ledger(c, tellers=6, pause=0) as ledger:
@@ -331,6 +347,7 @@ def the_advice_works_after_a_lost_identity_and_map_and_after_a_mistaken_set_asid
     n.kill()
     os.remove(f"{n.dir}/identity"), os.remove(f"{n.dir}/ring")
     refuses(n, "--backup-id")
+    expect("LEFT OUT" in run(command(n, "--dry-run")).stdout)
     recover(n, "--backup-id", backup_id)
     expect(count(serve(n), "early") == 100 and os.path.isdir(f"{n.dir}/aside-recovery-1/engine"))
     wait_point(c), n.kill()
@@ -538,6 +555,10 @@ def the_backup_is_offered_after_all_disks_were_set_back(env):
     c.kill_all()
     expect("SYNOD BACKUP FORK" in recover(first, *dirs, "--dry-run"))
     refuses(first, "--backup-until latest")
+    run([env.synod, "backup", "resolve", "--from", f"{env.dir}/backup"], check=True)
+    refuses(first, "--backup-until latest")  # Its own log shows the second history.
+    expect("add --without-backup" in recover(first, "--dry-run"))
+    recover(first, "--dry-run", "--without-backup", "--mix-times")
     recover(first, "--backup-until", "latest")
     expect(count(serve(first), "lost") == 100 and count(first, "other") == 0)
 

@@ -407,7 +407,8 @@ TEST(a_backup_is_ahead_of_a_majority_only_if_their_disks_were_set_back)
         struct catalog *catalog;
         assert_int_equal(catalog_load(&archive, &catalog, &(struct object_error){0}), ARCHIVE_OK);
         struct recovery_input input = {b->survivor, b->survivor_count, catalog};
-        assert_int_equal(recovery_backup_is_ahead(&input), is_set_back);
+        assert_int_equal(recovery_backup_is_ahead(&input, true), is_set_back);
+        assert_false(recovery_backup_is_ahead(&input, false));
         catalog_free(catalog);
         b->wants_one_time = true;
         assert_int_equal(recover(b).steps_kept, 10);
