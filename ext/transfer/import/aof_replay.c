@@ -109,7 +109,8 @@ static bool copy_dump(struct replay *r, const struct aof_file *f, struct dump_re
         bool alive = importer_run(to, last == DUMP_DONE || importer_is_full(to) ? -1 : dump->fd);
         if (!scratch_node_is_running(&r->node)) return false;
         if (!alive || counts->rejected)
-            return FAIL("cannot load %s into the temporary node: %s; check the space in $TMPDIR or "
+            return FAIL("cannot load %s into the temporary node: %s; check the space in "
+                        "--spool-dir, $TMPDIR or "
                         "/var/tmp",
                         f->path, counts->error);
         show(r, (size_t)dump->command.at);
@@ -176,8 +177,8 @@ static bool apply_file(struct replay *r, struct applier *applier, const struct a
     r->done_bytes += f->valid_size;
     if (result == APPLIER_OK || !r->node.pid) return result == APPLIER_OK;
     if (result == APPLIER_STOPPED)
-        return FAIL("cannot replay %s: %s; check the space in $TMPDIR or /var/tmp", f->path,
-                    r->warning);
+        return FAIL("cannot replay %s: %s; check the space in --spool-dir, $TMPDIR or /var/tmp",
+                    f->path, r->warning);
     return FAIL("cannot replay %s: %s" REMEDY, f->path, applier_error(applier));
 }
 

@@ -180,7 +180,7 @@ static bool copy_all(int from, const char *path, int to, const char *directory)
         }
         for (ssize_t done = 0, n; done < size; done += n) {
             if ((n = write(to, data + done, (size_t)(size - done))) > 0) continue;
-            (void)cli_fail("cannot copy the dump into %s: %s; set TMPDIR to a directory with "
+            (void)cli_fail("cannot copy the dump into %s: %s; set --spool-dir to a directory with "
                            "enough space",
                            directory, strerror(errno));
             return false;
@@ -199,7 +199,7 @@ static int spool(int from, const char *path)
     (void)snprintf(name, sizeof name, "%s/synod-import-XXXXXX", directory);
     int fd = mkostemp(name, O_CLOEXEC);
     if (fd < 0) {
-        (void)cli_fail("cannot create a temporary file in %s: %s; set TMPDIR to a writable "
+        (void)cli_fail("cannot create a temporary file in %s: %s; set --spool-dir to a writable "
                        "directory",
                        directory, strerror(errno));
         return -1;

@@ -33,7 +33,8 @@ static const char usage[] =
 
 struct import {
     const char *path;
-    bool only; /* Import only the dump's database `database`, into database 0. */
+    const char *spool_dir; /* nullptr unless it was given */
+    bool only;             /* Import only the dump's database `database`, into database 0. */
     uint64_t database;
     uint64_t databases; /* of the cluster that receives the keys */
     struct dump_reader dump;
@@ -171,13 +172,12 @@ static int run(struct import *m)
     return EXIT_DONE;
 }
 
-static bool may_copy(const char *address)
+static bool may_copy(const struct import *m, const char *address)
 {
-    const char *chosen = getenv("TMPDIR");
     struct retry_client client;
-    if (chosen && *chosen) return true;
+    if (m->spool_dir) return true;
     if (!retry_client_open(&client, address)) return false;
-    bool is_allowed = plaintext_is_allowed(&client, "TMPDIR");
+    bool is_allowed = plaintext_is_allowed(&client);
     retry_client_close(&client);
     return is_allowed;
 }
@@ -191,7 +191,7 @@ static bool is_stream(const char *path)
 
 static int import_dump(struct import *m, const char *address, bool replace)
 {
-    if (is_stream(m->path) && !may_copy(address)) return EXIT_FAILED;
+    if (is_stream(m->path) && !may_copy(m, address)) return EXIT_FAILED;
     m->importer = importer_open(address, replace, &m->databases);
     if (!m->importer) return EXIT_FAILED;
     struct rdb_options options = {clock_wall_ms(), .exact_streams = true};
@@ -215,7 +215,7 @@ static int import_replayed(struct import *m, const struct aof *aof, const char *
     struct importer *probe = importer_open(address, replace, &m->databases);
     if (!probe) return EXIT_FAILED; /* Report a wrong address before the long replay. */
     importer_free(probe);
-    if (!may_copy(address) || !scratch_dir_create(&dir)) return EXIT_FAILED;
+    if (!may_copy(m, address) || !scratch_dir_create(&dir)) return EXIT_FAILED;
     (void)snprintf(dump, sizeof dump, "%s/dump.rdb", dir.path);
     enum aof_replay_result result = aof_replay(aof, dir.path, dump);
     m->path = dump;
@@ -248,12 +248,17 @@ static int cmd_import(int argc, char **argv)
         {"database", OPTION_NUMBER, &m.database, 0, 1 << 30, .value = "N", .given = &m.only,
          .help = "Import only this database of the dump, into database 0. Default: import every "
                  "database under its own number."},
+        {"spool-dir", OPTION_TEXT, &m.spool_dir, .value = "DIR",
+         .help = "The directory for the unencrypted copy of a pipe or an AOF. An encrypted cluster "
+                 "needs it. Default: $TMPDIR or /var/tmp."},
         {0}};
     int arg_count;
     int status = options_parse(&(struct options){usage, table}, argc, argv, &arg_count);
     if (status != EXIT_DONE) return status;
     if (arg_count != 1)
         return cli_usage(argv[0], "expected one argument: the dump file or AOF directory to read");
+    if (m.spool_dir && (!*m.spool_dir || setenv("TMPDIR", m.spool_dir, 1)))
+        return cli_usage(argv[0], "--spool-dir needs a directory");
     m.path = argv[1];
     return (aof_is_at(m.path) ? import_aof : import_dump)(&m, address, replace);
 }

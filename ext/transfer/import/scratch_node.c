@@ -110,9 +110,10 @@ bool scratch_node_is_running(struct scratch_node *n)
     FILE *f = fopen(n->log, "re");
     while (f && fgets(line, sizeof line, f)) continue;
     if (f) fclose(f);
-    (void)cli_fail("the temporary node has exited; check the memory, and the space in $TMPDIR or "
-                   "/var/tmp (its last log line: %.*s)",
-                   (int)strcspn(line, "\n"), line);
+    (void)cli_fail(
+        "the temporary node has exited; check the memory, and the space in --spool-dir, $TMPDIR or "
+        "/var/tmp (its last log line: %.*s)",
+        (int)strcspn(line, "\n"), line);
     return false;
 }
 

@@ -380,8 +380,7 @@ static int supervise(struct supervisor *v)
     if (!source_discover(v->source, &v->layout, error)) return cli_fail("%s", error);
     if (!retry_client_open(&v->control.client, v->options->at)) return EXIT_FAILED;
     bool needs_no_choice = v->options->has_chosen_spool_dir || v->options->scan || v->options->once;
-    if (!needs_no_choice && !plaintext_is_allowed(&v->control.client, "--spool-dir"))
-        return EXIT_FAILED;
+    if (!needs_no_choice && !plaintext_is_allowed(&v->control.client)) return EXIT_FAILED;
     sigemptyset(&signals), sigaddset(&signals, SIGINT), sigaddset(&signals, SIGTERM);
     (void)pthread_sigmask(SIG_BLOCK, &signals, NULL);
     (void)signal(SIGXFSZ, SIG_IGN); /* A limit on the file size then looks like a full disk. */

@@ -42,15 +42,18 @@ def data_for_an_encrypted_cluster_is_buffered_only_where_the_operator_chooses(en
     run([env.synod, "key", "generate", f"{env.dir}/key"], check=True)
     cluster.nodes[0].extra += ("--encryption-key-file", f"{env.dir}/key")
     node = cluster.up().any()
-    aof, unset = pathlib.Path(env.dir, "aof"), {k: v for k, v in os.environ.items() if k != "TMPDIR"}
+    aof, session = pathlib.Path(env.dir, "aof"), {**os.environ, "TMPDIR": env.dir}
     aof.mkdir()
     (aof / "a.aof").write_bytes(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n")
     (aof / "a.manifest").write_text("file a.aof seq 1 type i\n")
     load = [env.synod, "import", "--at", f"{node.host}:{node.port}"]
     for path in ("-", aof):
-        done = run([*load, path], env=unset, input="REDIS")
-        expect(done.returncode == 1 and "set TMPDIR to a directory on an encrypted" in done.stderr, done)
-    run([*load, aof], env={**unset, "TMPDIR": env.dir}, check=True)
+        done = run([*load, path], env=session, input="REDIS")
+        expect(done.returncode == 1 and "set --spool-dir to a directory on an encrypted" in done.stderr, done)
+    expect(node.do("ACL", "SETUSER", "loader", "on", ">p", "~*", "+@all", "-info") == b"OK")
+    done = run([*load, "-"], env={**os.environ, "SYNOD_USER": "loader", "SYNOD_PASSWORD": "p"}, input="REDIS")
+    expect(done.returncode == 1 and "rejects INFO" in done.stderr, done)
+    run([*load, aof, "--spool-dir", env.dir], env={**os.environ, "TMPDIR": f"{env.dir}/missing"}, check=True)
     expect(node.do("GETDEL", "k") == b"v")
     done = run(Migration(env, cluster, source.url).command(), cwd=env.dir, timeout=20)
     expect(done.returncode == 1 and "set --spool-dir" in done.stderr, done)
