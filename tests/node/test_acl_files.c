@@ -494,8 +494,10 @@ TEST(the_history_is_bounded_and_a_node_that_it_does_not_reach_restores_nothing, 
 
 /* ---- a model of what the operator means ---- */
 
+constexpr uint32_t FIRST_SEED = 31; /* it meets a conflict */
 constexpr uint32_t USERS = 2;
 constexpr uint32_t FILE_PASSWORDS = 4; /* commands use each of the higher numbers once */
+constexpr uint32_t NO_PATTERN = 3;
 
 struct model_user {
     bool exists, on;
@@ -507,6 +509,10 @@ struct model {
     struct prng random;
     struct model_user line[USERS], user[USERS];
     uint64_t retired[USERS];
+    struct {
+        uint32_t patterns; /* one bit each */
+        bool on;
+    } lost[USERS]; /* since the files last changed */
     uint32_t next_password;
 };
 
@@ -517,7 +523,8 @@ static uint32_t pick(struct model *m, uint32_t count)
 
 static void put_rules(const struct model_user *u, struct buf *out)
 {
-    buf_printf(out, "%s ~k%u", u->on ? "on" : "off", u->pattern);
+    buf_printf(out, u->on ? "on" : "off");
+    if (u->pattern != NO_PATTERN) buf_printf(out, " ~k%u", u->pattern);
     for (uint32_t i = 0; i < 64; i++)
         if (u->passwords >> i & 1) buf_printf(out, " >p%u", i);
 }
@@ -542,7 +549,7 @@ static void edit_model(struct model *m, uint32_t i)
     else if (kind == 1)
         u->on = line->on = !line->on;
     else if (kind < 4)
-        u->pattern = line->pattern = (line->pattern + 1 + pick(m, 2)) % 3;
+        u->pattern = line->pattern = (line->pattern + 1 + pick(m, 2)) % NO_PATTERN;
     else if (line->passwords != password)
         u->passwords = line->passwords = password;
 }
@@ -584,11 +591,44 @@ static void restart_in_any_order(struct model *m)
     }
 }
 
+/* An edit to a lost value leaves what both allow, and no two patterns overlap. */
+static void narrow_conflicts(struct model *m, const struct model *before)
+{
+    for (uint32_t i = 0; i < USERS; i++) {
+        struct model_user *u = &m->user[i];
+        if (!before->user[i].exists) continue;
+        if (u->pattern != before->user[i].pattern && m->lost[i].patterns >> u->pattern & 1)
+            u->pattern = NO_PATTERN;
+        if (m->lost[i].on && !before->user[i].on) u->on = false;
+    }
+}
+
+static bool is_same_line(const struct model_user *a, const struct model_user *b)
+{
+    return a->exists == b->exists &&
+           (!a->exists ||
+            (a->on == b->on && a->passwords == b->passwords && a->pattern == b->pattern));
+}
+
+static void note_losses(struct model *m, const struct model *before)
+{
+    bool is_edited = false;
+    for (uint32_t i = 0; i < USERS; i++) {
+        const struct model_user *was = &before->user[i], *u = &m->user[i];
+        is_edited |= !is_same_line(&before->line[i], &m->line[i]);
+        if (!was->exists) continue;
+        if (!u->exists || u->pattern != was->pattern) m->lost[i].patterns |= 1u << was->pattern;
+        m->lost[i].on |= was->on && (!u->exists || !u->on);
+    }
+    if (is_edited) memset(m->lost, 0, sizeof m->lost);
+}
+
 static void run_step(struct model *m)
 {
+    const struct model before = *m;
     uint32_t kind = pick(m, 8), node = pick(m, NODES);
     if (kind < 2) {
-        edit_files(m), restart_in_any_order(m);
+        edit_files(m), restart_in_any_order(m), narrow_conflicts(m, &before);
     } else if (kind < 4) {
         edit_files(m), call(node, "ACL LOAD");
         memcpy(m->user, m->line, sizeof m->user);
@@ -600,14 +640,15 @@ static void run_step(struct model *m)
     } else {
         run_command(m);
     }
+    note_losses(m, &before);
 }
 
 TEST(random_edits_loads_saves_commands_and_crashes_do_what_the_operator_means, CI)
 {
     for (uint32_t seed = 0; seed < test_rounds(10); seed++) {
         struct model m = {.next_password = FILE_PASSWORDS};
-        prng_init(&m.random, seed);
-        start(seed % 2, "");
+        prng_init(&m.random, FIRST_SEED + seed);
+        start((FIRST_SEED + seed) % 2, "");
         for (int step = 0; step < 30; step++) {
             run_step(&m);
             for (uint32_t i = 0; i < USERS; i++) {
