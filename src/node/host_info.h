@@ -14,6 +14,9 @@ enum node_access_option {
     NODE_ACCESS_OPTIONS
 };
 
+/* Marks a rolled-back data directory whose node could acknowledge writes without any other. */
+#define NODE_ONLY_VOTER_FILE "only-voter"
+
 /* Values that the embedding program fills in for INFO, status and metrics. */
 struct node_host_info {
     /* When the first of the node's certificate, its issuers and their revocation lists expires, in
@@ -35,6 +38,7 @@ struct node_host_info {
     char set_aside[128];
     /* What the last unattended recovery has lost, until its old files are deleted; or empty. */
     char lost_writes[160];
+    bool has_set_aside_writes; /* One of those folders has NODE_ONLY_VOTER_FILE. */
     /* Why overwriting a file may need free space, as a literal clause; NULL if it does not. */
     struct node_overwrite_risk {
         const char *cause;

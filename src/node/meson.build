@@ -138,6 +138,7 @@ node_sources = files(
   'cluster/initial_layout.c',
   'cluster/join.c',
   'cluster/load_report.c',
+  'cluster/lone_host.c',
   'cluster/map_log.c',
   'cluster/map_renewal.c',
   'cluster/map_sync.c',

@@ -5,6 +5,7 @@
 #include "node/cluster/relay.h"
 #include "node/cluster/agreed_options.h"
 #include "node/cluster/reconnect_check.h"
+#include "node/cluster/lone_host.h"
 #include "node/cluster/rivals.h"
 #include "node/cluster/file_edits.h"
 #include "node/core/event_log.h"
@@ -456,7 +457,7 @@ struct node *node_new(struct io *io, const struct node_config *config, char *err
     if (wants_shared_ports(n, has_map) && !listen_for_clients(n, error, error_size)) goto fail;
     if (has_map) {
         node_on_id_assigned(n);
-        if (n->identity.bootstrapped && !fresh) seeds_listen_if_alone(n);
+        if (n->identity.bootstrapped && !fresh) lone_host_start(n);
         rivals_start(n);
         node_participate_if_ready(n);
     }

@@ -158,10 +158,11 @@ TEST(a_voter_whose_disk_returns_to_the_time_before_it_joined_joins_again)
     cluster_deinit(&d.c);
 }
 
-/* The others dial at their own pace, so the first host returns at several moments. */
+/* The others dial at their own pace, so the first host returns at several moments. In half of the
+ * runs it then stalls for longer than it listens. */
 TEST(a_host_that_is_set_back_to_when_it_was_alone_serves_no_old_data, CI)
 {
-    for (uint64_t down_ms = 3000; down_ms < 4500; down_ms += 370) {
+    for (uint64_t run = 0; run < 8; run++) {
         struct cluster c;
         SCOPED_BUF reply = {};
         cluster_init(&c, 1, 1, 0);
@@ -175,12 +176,15 @@ TEST(a_host_that_is_set_back_to_when_it_was_alone_serves_no_old_data, CI)
         client_check(client_open(&c, 1), "SET k new", "+OK\r\n");
         cluster_kill(&c, 0);
         cluster_restore_disk(&c, 0);
-        cluster_run(&c, down_ms);
+        cluster_run(&c, 3000 + run / 2 * 370);
         cluster_start(&c, 0);
         struct client *k = client_open(&c, 0);
         client_sendf(k, "SET k lost GET");
-        cluster_run(&c, 3000);
-        assert_int_equal(k->got.size, 0);
+        client_sendf(client_open(&c, 0), "GET k");
+        cluster_run(&c, 20);
+        if (run % 2) world_pause(c.w, 0, 3 * SECOND);
+        cluster_run(&c, 6000);
+        assert_int_equal(k[0].got.size + k[1].got.size, 0);
         assert_null(k->conn);
         client_check(client_open(&c, 1), "GET k", "$3\r\nnew\r\n");
         cluster_deinit(&c);

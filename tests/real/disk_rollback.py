@@ -66,6 +66,31 @@ def a_node_with_a_rolled_back_disk_rejoins_with_a_new_id_and_no_write_is_lost(en
     expect_all(rolled_back, "new")
 
 
+@scenario(limit=90, real_timers=True)
+def the_writes_of_a_node_that_was_set_back_to_when_it_was_alone_are_reported(env):
+    c = env.cluster(nodes=1, groups=1, spares=2).up()
+    (first,) = c.nodes
+    write(first, "old")
+    first.kill()
+    shutil.copytree(first.dir, first.dir + ".copy")
+    c.wait_ready([first.start()])
+    others = [c.joined(c.newcomer(first).start()) for _ in range(2)]
+    until(40, "the group has three voters", lambda: "the replicas are on nodes 1,2,3" in first.log_text())
+    write(first, "new", followers=2)
+    c.kill_all()
+    shutil.rmtree(first.dir)
+    os.rename(first.dir + ".copy", first.dir)
+    c.wait_ready([first.start()])
+    write(first, "alone")
+    for n in others:
+        n.start()
+    until(40, "the node joins with a new id", lambda: first.status()["cluster"]["self"] == 4)
+    c.wait_ready()
+    expect_all(first, "new")
+    expect("you can delete" not in first.log_text())
+    until(10, "doctor names the writes", lambda: b"only in its old data" in first.do("SYNOD", "STATUS", "FINDINGS"))
+
+
 @scenario(limit=90, tag="slow", real_timers=True)
 def a_lone_survivor_is_recovered_and_replicates_its_data_to_new_nodes(env):
     c = env.cluster(spares=2).up()

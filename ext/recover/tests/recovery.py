@@ -448,6 +448,24 @@ def a_recovered_host_that_is_set_back_does_not_start_its_cluster_again(env):
     expect(count(serve(first), "later") == 100)
 
 
+@scenario(limit=180, backends=EPOLL, tag="slow", real_timers=True)
+def no_lane_of_a_recovered_host_serves_beside_a_second_one(env):
+    c = seeded(env, groups=4, cores=2)
+    first, second, third = c.nodes
+    write(first, "k")
+    wait_point(c)
+    lose(c, third)
+    recover(first), serve(first)
+    until(60, "both lanes lead", lambda: len({g["leader"] for g in first.status()["groups"]} - {0}) == 2)
+    first.kill()
+    recover(second), serve(second), first.start()
+    until(30, "the first host finds the second", lambda: "does not serve, because seed" in first.log_text())
+    connections = [first.conn() for _ in range(32)]
+    for i, k in enumerate(connections):
+        k.send("SET", f"k:{i}", "lost")
+    expect(b"OK" not in (replies := [k.reply() for k in connections]), replies)
+
+
 @scenario(limit=180, backends=EPOLL, real_timers=True)
 def an_empty_host_joins_neither_of_two_recovered_clusters(env):
     c = seeded(env, False, groups=1)

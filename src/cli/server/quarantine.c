@@ -173,6 +173,13 @@ static void read_lost_writes(DIR *d, const char *name, struct timespec *newest,
     close(fd);
 }
 
+static bool was_only_voter(int dir, const char *name)
+{
+    char path[PATH_MAX];
+    snprintf(path, sizeof path, "%s/" NODE_ONLY_VOTER_FILE, name);
+    return faccessat(dir, path, F_OK, 0) == 0;
+}
+
 void quarantine_describe(const char *dir, struct node_host_info *info)
 {
     SCOPED_BUF names = {0};
@@ -181,10 +188,12 @@ void quarantine_describe(const char *dir, struct node_host_info *info)
     DIR *d = opendir(dir);
     if (!d) return;
     info->lost_writes[0] = 0;
+    info->has_set_aside_writes = false;
     for (const struct dirent *e; (e = readdir(d));) {
         if (!has_data(d, e->d_name, &st)) continue;
         buf_printf(&names, "%s%s", names.size ? ", " : "", e->d_name);
         read_lost_writes(d, e->d_name, &newest, info);
+        info->has_set_aside_writes |= was_only_voter(dirfd(d), e->d_name);
     }
     closedir(d);
     buf_u8(&names, 0);
@@ -219,6 +228,7 @@ static int delete_own_file(const char *path, const struct stat *st, int type, st
     bool own = fnmatch("engine", top, FNM_LEADING_DIR) == 0 ||
                fnmatch("reload", top, FNM_LEADING_DIR) == 0 || fnmatch("ring", top, 0) == 0 ||
                fnmatch(WAL_END_FILE, top, 0) == 0 || fnmatch(KEYRING_FILE, top, 0) == 0 ||
+               fnmatch(NODE_ONLY_VOTER_FILE, top, 0) == 0 ||
                fnmatch("retained-[0-9]*", top, 0) == 0 ||
                fnmatch(FORK_FILE_PREFIX "[0-9]*", top, 0) == 0 ||
                fnmatch("log-[0-9][0-9][0-9][0-9][0-9][0-9]", top, 0) == 0;
@@ -268,7 +278,7 @@ int quarantine_delete_all(const char *dir, int64_t age_min_s, log_line_fn *log)
 bool quarantine_if_rolled_back(struct io *io, const char *dir, log_line_fn *log, char *error,
                                size_t error_size)
 {
-    char name[64], line[1024];
+    char name[64], path[PATH_MAX], line[1024];
     uint64_t disk = node_rolled_back_disk_id(io);
     if (!disk) return true;
     snprintf(name, sizeof name, QUARANTINE_PREFIX "%016llx", (unsigned long long)disk);
@@ -281,11 +291,14 @@ bool quarantine_if_rolled_back(struct io *io, const char *dir, log_line_fn *log,
                  dir, name, strerror(-failed));
         return false;
     }
+    snprintf(path, sizeof path, "%s/%s", dir, name);
     snprintf(line, sizeof line,
              "this node's disk was rolled back or its node was removed, so it rejoins the cluster "
-             "empty; its old data was moved to %s/%s, which you can delete once `synod status` "
-             "reports state ok",
-             dir, name);
+             "empty; its old data was moved to %s/%s, %s",
+             dir, name,
+             was_only_voter(AT_FDCWD, path)
+                 ? "which alone has any writes that it has acknowledged since; run `synod doctor`"
+                 : "which you can delete once `synod status` reports state ok");
     log(NULL, LOG_LEVEL_WARN, line);
     return true;
 }

@@ -70,7 +70,7 @@ static bool belongs_to_node(const char *name)
         "identity", "engine", "reload", "restoring", "ring", "newring", "newlog", "log-[0-9]*",
         "retained-[0-9]*", KEYRING_FILE, (KEYRING_FILE ".new"), RESCUE_FILE, NODE_HISTORY_FILE,
         WAL_END_FILE, (FORK_FILE_PREFIX "[0-9]*"), RECOVER_DIR_LOSS_FILE, EVENT_LOG_EXIT_FILE,
-        LANES_HOST_FILE, (LANES_DIR_PREFIX "[0-9]*")};
+        NODE_ONLY_VOTER_FILE, LANES_HOST_FILE, (LANES_DIR_PREFIX "[0-9]*")};
     /* clang-format on */
     for (size_t i = 0; i < COUNT_OF(patterns); i++)
         if (fnmatch(patterns[i], name, 0) == 0) return true;

@@ -45,6 +45,11 @@ static void check_set_aside(struct diagnosis *d)
         doctor_add(d, kind_of(ROW_SELF_RECOVERED), SEVERITY_WARNING, d->self,
                    "the node has recovered itself from damaged files, and has lost %s",
                    host->lost_writes);
+    else if (host->has_set_aside_writes)
+        doctor_add(d, kind_of(ROW_SET_ASIDE), SEVERITY_WARNING, d->self,
+                   "the node was set back to a time when it needed no other vote; any writes that "
+                   "it has acknowledged since are only in its old data "
+                   "(docs/how-to/rescue.md#rescue-lost-writes)");
     else
         doctor_add(d, kind_of(ROW_SET_ASIDE), SEVERITY_ADVICE, d->self,
                    "the node keeps old data in its data directory");

@@ -203,6 +203,9 @@ uint64_t cluster_id_of_seeds(const struct identity *id);     /* with --seeds */
 bool bootstrap_was_seeded(const struct identity *id);
 
 /* ---- finding or creating a cluster through --seeds (seeds.c) ---- */
+/* Members dial a lost node's address at least every 1.5 s. The first seed waits this long before it
+ * bootstraps, so that surviving members which are not seeds can reach it. */
+#define SEEDS_LISTEN_MS 2000
 /* Starts probing the seeds. Returns false with a message in `error` if there are none, or if the
  * options are invalid. */
 bool seeds_start(struct node *n, char *error, size_t error_size);
@@ -222,10 +225,6 @@ void seeds_on_contact(struct node *n, struct bytes address);
 const char *seeds_join_address(const struct node *n);
 /* Returns true if the seeds' answers show that this is none of the cluster's initial nodes. */
 bool seeds_is_latecomer(const struct node *n);
-/* A host that restarts as its whole cluster may have been set back to a time before others joined.
- * Only their dials can show that, so its clients' commands wait while it listens for them. */
-void seeds_listen_if_alone(struct node *n);
-bool seeds_is_listening(struct node *n);
 
 /* ---- checking this node's own health (health.c) ---- */
 /* Checks this node's write-ahead log latency, connectivity, free disk space and clock. While the

@@ -207,6 +207,19 @@ static void list_peers(const struct node *n, char *out, size_t size)
     }
 }
 
+/* Such a node has served without the nodes that reject it, in this run or an earlier one, unless
+ * they have reached it in time. Without the file, as on a full disk, only the report is lost. */
+static void mark_if_only_voter(struct node *n)
+{
+    struct io_file *file = nullptr;
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        const struct group *g = n->group[i];
+        if (!g->px || !paxos_is_voter(g->px) || paxos_quorum_prepare(&g->config) > 1) continue;
+        if (!io_file_open(n->io, NODE_ONLY_VOTER_FILE, IO_BLOCK, &file)) io_file_close(n->io, file);
+        return;
+    }
+}
+
 /* This node has lost promises and accepted entries, so it must not vote again, even after a
  * restart. */
 static void stop_rolled_back(struct node *n, const struct rejection *r)
@@ -216,6 +229,7 @@ static void stop_rolled_back(struct node *n, const struct rejection *r)
         n->cluster.identity_write->waiting = *r;
         return;
     }
+    mark_if_only_voter(n);
     id->rolled_back = true;
     if (r->replaceable) list_peers(n, id->join, sizeof id->join);
     if (identity_save_or_stop(n))

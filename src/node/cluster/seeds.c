@@ -9,17 +9,12 @@
 #include "node/cluster/peer_tls.h"
 #include "node/cluster/probe.h"
 #include "node/cluster/restored.h"
-#include "node/core/hosts.h"
 #include "base/mem.h"
 
 #include <stdio.h>
 
 #define ROUND_PAUSE   (200 * MS)
 #define ROUND_TIMEOUT (2000 * MS)
-/* Members dial a lost node's address at least every 1.5 s. The first seed waits this long before it
- * bootstraps, so that surviving members which are not seeds can reach it. */
-#define LISTEN_FIRST_MS 2000
-#define LISTEN_LOCAL_MS 700 /* On loopback a dial fails at once, and is repeated within 0.5 s. */
 /* Contact with a member prevents bootstrapping for this long. The memory must expire, because the
  * first seed may have lost its disk before any other node took its place in the cluster. */
 #define REMEMBER_FOR     (10000 * MS)
@@ -107,25 +102,6 @@ bool seeds_is_latecomer(const struct node *n)
 bool seeds_outlast_removal(const struct node *n)
 {
     return n->config.seeds.list && !n->config.lanes.self.index;
-}
-
-/* ---- a host that starts alone ---- */
-
-void seeds_listen_if_alone(struct node *n)
-{
-    const struct node_config *c = &n->config;
-    bool is_local = io_is_loopback(c->bind.peer ? c->bind.peer : n->advertised.peer);
-    uint32_t wait_ms = is_local ? LISTEN_LOCAL_MS : LISTEN_FIRST_MS;
-    if (c->seeds.wait_ms) wait_ms = c->seeds.wait_ms;
-    if (hosts_is_alone(n)) n->cluster.listens_until = io_now(n->io) + wait_ms * MS;
-}
-
-/* A peer that has dialled sends its map only if it has admitted this node. */
-bool seeds_is_listening(struct node *n)
-{
-    uint64_t until = n->cluster.listens_until;
-    if (until && !hosts_is_alone(n) && !ring_is_confirmed(n)) until += PEER_HANDSHAKE_NS;
-    return until && !node_due(n, until);
 }
 
 /* ---- answering a probe ---- */
@@ -411,7 +387,7 @@ static void round_end(struct seeds *s)
     if (!n->identity.node && reports_two_clusters(s)) return (void)(s->through[0] = 0);
     choose_member(s);
     s->is_latecomer = is_latecomer(s);
-    uint32_t wait_ms = n->config.seeds.wait_ms ? n->config.seeds.wait_ms : LISTEN_FIRST_MS;
+    uint32_t wait_ms = n->config.seeds.wait_ms ? n->config.seeds.wait_ms : SEEDS_LISTEN_MS;
     uint64_t listens_until = n->lifecycle.started_at + wait_ms * MS;
     if (s->through[0]) return;
     if (n->now < listens_until + round_ns) {

@@ -75,11 +75,14 @@ struct cluster_state {
     struct joining *joining;      /* set until this node has joined a cluster */
     struct seeds *seeds;          /* set while this node probes its seeds (seeds.c) */
     struct rivals *rivals;        /* set in a recovered node that has seeds (rivals.h) */
-    uint64_t listens_until;       /* see seeds_listen_if_alone; or 0 */
     struct list join_requests;    /* new nodes that wait to join through this node (join.c) */
     uint32_t sending_count, installing_count; /* snapshot transfers (snapshot_transfer.c) */
     struct handshake_state handshake;
     struct health health;
+    struct lone_host {
+        uint64_t wait_ns; /* 0 unless the node waits */
+        uint64_t listened_ns, looked_at;
+    } lone_host;
     struct availability availability;
 };
 

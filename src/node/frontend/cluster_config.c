@@ -19,6 +19,7 @@
 #include "base/input.h"
 #include "node/cluster/acl_file.h"
 #include "node/cluster/file_edits.h"
+#include "node/cluster/lone_host.h"
 #include "node/core/rtt.h"
 #include "base/array.h"
 
@@ -272,7 +273,7 @@ void cluster_config_admit(struct client *c)
 static bool has_start_settings(struct node *n)
 {
     uint64_t epoch = file_edits_settings_epoch(n);
-    if (seeds_is_listening(n)) return false;
+    if (lone_host_waits(n)) return false;
     if (!epoch || (n->ring.epoch >= epoch && all_nodes_have_epoch(n, epoch))) return true;
     return !file_edits_found_cluster(n) && node_due(n, n->lifecycle.started_at + EDIT_HOLD_NS);
 }

@@ -70,8 +70,9 @@ json_t *status_summary(const json_t *status)
     const json_t *nodes = json_object_get(status, "nodes");
     struct buf text = {0}, problems = {0};
     if (field_is(cluster, "state", "refused"))
-        return json_string("This node does not serve, because its address has changed or its disk "
-                           "was rolled back. Run `synod doctor` to see which.");
+        return json_string(
+            "This node does not serve, because its address has changed, its disk "
+            "was rolled back, or another host was recovered too. Run `synod doctor` to see which.");
     if (field_is(cluster, "state", "joining"))
         return json_string("This node has not joined a cluster yet.");
     put_nodes(nodes, "down", "unreachable", &problems);

@@ -1,5 +1,6 @@
 #include "node/report/verdict.h"
 #include "node/cluster/address.h"
+#include "node/cluster/rivals.h"
 #include "base/array.h"
 #include "node/cluster/cluster.h"
 #include "node/cluster/sickness.h"
@@ -74,7 +75,8 @@ static bool is_degraded(struct node *n)
 
 const char *verdict_cluster_state(struct node *n)
 {
-    if (n->identity.rolled_back || address_must_wait(n)) return "refused";
+    bool has_rival = rivals_must_wait(n) && rivals_problem(n);
+    if (n->identity.rolled_back || address_must_wait(n) || has_rival) return "refused";
     if (!n->lifecycle.active) return "joining";
     if (node_awaits_upgrade(n)) return "failing";
     SLOT_RANGE_FOR_EACH (range, n, 0, n->group_count ? SLOT_COUNT : 0)

@@ -108,6 +108,7 @@ static void decode(struct reader *r, struct archive_damage *d)
     if (!r->bad) return;
     damage_deinit(d);
     d->number = number;
+    d->is_damaged = true;
 }
 
 static enum archive_result read_newest(const struct archive *a, struct archive_damage *d,
@@ -119,6 +120,7 @@ static enum archive_result read_newest(const struct archive *a, struct archive_d
     enum archive_result result = archive_list(a, FOLDER_DAMAGE, 1, note_last, &d->number, error);
     if (result != ARCHIVE_OK || !d->number) return result;
     result = envelope_read(a, FOLDER_DAMAGE, d->number, &raw, &body, &unused, error);
+    d->is_damaged = result != ARCHIVE_OK;
     if (result == ARCHIVE_OK) decode(&body, d);
     return result == ARCHIVE_FAILED || result == ARCHIVE_END ? result : ARCHIVE_OK;
 }

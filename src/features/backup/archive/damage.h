@@ -19,11 +19,12 @@ struct archive_damage {
     uint64_t checks;  /* the cluster's count of failed checks that it reflects */
     int64_t lost_ms;  /* when the target was found to have lost indexes, or 0 */
     bool is_accepted; /* The operator has seen all of it, so it causes no finding. */
+    bool is_damaged;  /* The stored record is, so this one is empty. */
     struct buf marks; /* private */
 };
 void damage_deinit(struct archive_damage *d);
 
-/* Replaces *d with the newest record. One that is itself damaged counts as empty. */
+/* Replaces *d with the newest record. */
 [[nodiscard]] enum archive_result damage_read(const struct archive *a, struct archive_damage *d,
                                               struct object_error *error);
 /* Stores *d as the next record, without the marks of pruned full backups. Returns ARCHIVE_FAILED if

@@ -101,6 +101,10 @@ int backup_source_load(struct backup_source *source, uint64_t cluster)
         return cli_fail("%s", error.text);
     if (source->lacks_damage)
         fprintf(stderr, "warning: cannot tell which restore points are damaged: %s\n", cause.text);
+    else if (source->damage.is_damaged)
+        fputs("warning: cannot tell which restore points are damaged, because that record is "
+              "damaged too; run `synod backup verify`\n",
+              stderr);
     return EXIT_DONE;
 }
 

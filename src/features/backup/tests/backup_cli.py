@@ -91,6 +91,21 @@ def check_unreadable_record(env, target, key, backup_id):
     record.unlink()
 
 
+def check_damaged_record(env, target, key, backup_id):
+    """A verification replaces a record of losses that has a flipped bit."""
+    copy = target + "-flipped"
+    shutil.copytree(target, copy)
+    lost = min(pathlib.Path(copy, backup_id).glob("data/*"))
+    lost.rename(aside := pathlib.Path(env.dir, "lost-object"))
+    run(backup(env, "verify", "--from", copy, *key))
+    aside.rename(lost)
+    (record,) = pathlib.Path(copy, backup_id, "damage").iterdir()
+    record.write_bytes(record.read_bytes()[:-1] + bytes([record.read_bytes()[-1] ^ 1]))
+    expect("record is damaged too" in run(backup(env, "list", "--from", copy)).stderr)
+    run(backup(env, "verify", "--from", copy, *key), check=True)
+    expect(not run(backup(env, "list", "--from", copy)).stderr)
+
+
 def check_dispute(env, target, backup_id):
     dispute = pathlib.Path(target, backup_id, "dispute", f"{1:016x}")
     dispute.parent.mkdir(exist_ok=True)
@@ -140,6 +155,7 @@ def backups_are_listed_verified_and_pruned_without_the_cluster(env):
     check_damage_is_named(env, target, key)
     check_damage_is_listed(env, target, key)
     check_unreadable_record(env, target, key, cluster["id"])
+    check_damaged_record(env, target, key, cluster["id"])
     check_dispute(env, target, cluster["id"])
     check_pruning(env, target, key)
 
