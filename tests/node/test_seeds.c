@@ -159,7 +159,7 @@ TEST(a_voter_whose_disk_returns_to_the_time_before_it_joined_joins_again)
 }
 
 /* The others dial at their own pace, so the first host returns at several moments. In half of the
- * runs it then stalls for longer than it listens. */
+ * runs its machine then stalls for longer than it listens. */
 TEST(a_host_that_is_set_back_to_when_it_was_alone_serves_no_old_data, CI)
 {
     for (uint64_t run = 0; run < 8; run++) {
@@ -181,8 +181,13 @@ TEST(a_host_that_is_set_back_to_when_it_was_alone_serves_no_old_data, CI)
         struct client *k = client_open(&c, 0);
         client_sendf(k, "SET k lost GET");
         client_sendf(client_open(&c, 0), "GET k");
-        cluster_run(&c, 20);
-        if (run % 2) world_pause(c.w, 0, 3 * SECOND);
+        if (run % 2) {
+            cluster_isolate(&c, 0, true);
+            cluster_run(&c, 300);
+            world_pause(c.w, 0, 3 * SECOND);
+            cluster_run(&c, 3100);
+            cluster_isolate(&c, 0, false);
+        }
         cluster_run(&c, 6000);
         assert_int_equal(k[0].got.size + k[1].got.size, 0);
         assert_null(k->conn);

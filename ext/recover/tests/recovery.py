@@ -455,11 +455,15 @@ def no_lane_of_a_recovered_host_serves_beside_a_second_one(env):
     write(first, "k")
     wait_point(c)
     lose(c, third)
+    seen = len(first.log_text())
     recover(first), serve(first)
-    until(60, "both lanes lead", lambda: len({g["leader"] for g in first.status()["groups"]} - {0}) == 2)
+    until(60, "lane 1 has groups to itself", lambda: "the replicas are on nodes 2" in first.log_text()[seen:])
     first.kill()
-    recover(second), serve(second), first.start()
-    until(30, "the first host finds the second", lambda: "does not serve, because seed" in first.log_text())
+    recover(second), serve(second)
+    seen = len(first.log_text())
+    first.start()
+    for words in "does not serve, because seed", "lane 1: synod":
+        until(30, f"the first host logs {words}", lambda: words in first.log_text()[seen:])
     connections = [first.conn() for _ in range(32)]
     for i, k in enumerate(connections):
         k.send("SET", f"k:{i}", "lost")
