@@ -191,11 +191,29 @@ def a_rotation_includes_the_data_that_was_set_aside(env):
     os.mkdir(obstacle := f"{folders[1]}/keys.new")
     key_file.write_text(texts[2] + texts[1], encoding="ascii")
     node.signal(signal.SIGHUP)
-    until(20, "the reload fails", lambda: info(node)["encryption_reload_failed"] == "1")
-    expect(info(node)["encryption_key_id"] == keys[1][1] and folders[1] in node.log_text())
+    until(20, "the folder is named", lambda: folders[1] in node.log_text())
+
+    def is_finished():
+        fields = info(node)
+        return fields["encryption_reload_failed"] == "0" or fields["encrypted_ppm"] == "1000000"
+
+    def reload(text, message):
+        before = node.log_text().count(message)
+        key_file.write_text(text, encoding="ascii")
+        node.signal(signal.SIGHUP)
+        until(20, message, lambda: node.log_text().count(message) > before)
+
+    # Each of the two keys is now the only one of some folder.
+    reload(texts[1], "is missing; list it after the new key")
+    expect(not is_finished())
     os.rmdir(obstacle)
-    node.signal(signal.SIGHUP)
-    until(20, "the node uses the new key", lambda: info(node)["encryption_key_id"] == keys[2][1])
+    reload(texts[2], "a previous key is still needed")
+    expect(not is_finished())
+    node.kill(), node.start()
+    c.wait_ready()
+    expect(not is_finished())
+    reload(texts[2] + texts[1], "reloaded the encryption keys")
+    until(20, "the rotation is finished", is_finished)
     expect_readable(keys[2][0])
 
 

@@ -35,37 +35,35 @@ static bool keeps_key(struct master_keys *fresh, uint64_t in_use, char *why, siz
     return false;
 }
 
-/* The quarantines come first, so that the node reports the new key only once nothing on its disk
- * needs the previous one. Frees `fresh` if it returns false. */
-static bool rotate_quarantines(const struct encryption *e, struct master_keys *fresh, char *why,
-                               size_t why_size)
+static bool rotate_quarantines(const struct encryption *e, char *why, size_t why_size)
 {
-    if (quarantine_keys_rotate(e->options->data_dir, fresh, why, why_size) !=
-        QUARANTINE_KEYS_FAILED)
-        return true;
-    master_keys_free(fresh);
-    return false;
+    return quarantine_keys_rotate(e->options->data_dir, keyring_master_keys(e->keyring), why,
+                                  why_size);
 }
 
+/* The node comes before its quarantines, so that keeps_key protects every key that they get. */
 static void reload_run(void *ctx) /* on a pool thread */
 {
     struct encryption *e = ctx;
     struct master_keys *masters = keyring_master_keys(e->keyring), *fresh;
     uint64_t previous = master_keys_current_id(masters);
-    char why[512];
+    char why[1024];
     if (!key_source_load(&e->options->keys, &fresh, why, sizeof why) ||
         !keeps_key(fresh, previous, why, sizeof why) ||
-        !rotate_quarantines(e, fresh, why, sizeof why) ||
         !keyring_rotate(e->keyring, fresh, why, sizeof why)) {
-        e->result_level = LOG_LEVEL_ERROR;
+        e->outcome = RELOAD_FAILED;
         snprintf(e->result, sizeof e->result,
                  "SIGHUP: cannot reload the encryption keys, so the previous keys stay in use: %s",
                  why);
         return;
     }
     uint64_t current = master_keys_current_id(masters);
-    e->result_level = LOG_LEVEL_INFO;
-    if (current == previous)
+    e->outcome = rotate_quarantines(e, why, sizeof why) ? RELOAD_COMPLETE : RELOAD_PARTIAL;
+    if (e->outcome == RELOAD_PARTIAL)
+        snprintf(e->result, sizeof e->result,
+                 "SIGHUP: the master key is %016" PRIx64 ", but a previous key is still needed: %s",
+                 current, why);
+    else if (current == previous)
         snprintf(e->result, sizeof e->result,
                  "SIGHUP: reloaded the encryption keys; the master key is still %016" PRIx64,
                  current);
@@ -79,8 +77,9 @@ static void reload_done(void *ctx)
 {
     struct encryption *e = ctx;
     e->reloading = false;
-    e->reload_failed = e->result_level == LOG_LEVEL_ERROR;
-    e->log(NULL, e->result_level, e->result);
+    e->reload_failed = e->outcome == RELOAD_FAILED;
+    if (!e->reload_failed) e->has_stale_quarantine = e->outcome == RELOAD_PARTIAL;
+    e->log(NULL, e->outcome == RELOAD_COMPLETE ? LOG_LEVEL_INFO : LOG_LEVEL_ERROR, e->result);
     if (!e->reload_failed && !security_save_rescue_password(e->security))
         e->log(NULL, LOG_LEVEL_WARN,
                "SIGHUP: cannot write the file 'rescue', so reading it needs the previous master "
@@ -100,13 +99,10 @@ void encryption_reload(struct encryption *e)
 
 void encryption_check_quarantines(struct encryption *e)
 {
-    char why[512];
+    char why[1024];
     if (!e->keyring) return;
-    enum quarantine_keys_result result = quarantine_keys_rotate(
-        e->options->data_dir, keyring_master_keys(e->keyring), why, sizeof why);
-    e->reload_failed = result == QUARANTINE_KEYS_FAILED;
-    if (result != QUARANTINE_KEYS_CURRENT)
-        e->log(NULL, e->reload_failed ? LOG_LEVEL_ERROR : LOG_LEVEL_WARN, why);
+    e->has_stale_quarantine = !rotate_quarantines(e, why, sizeof why);
+    if (e->has_stale_quarantine) e->log(NULL, LOG_LEVEL_ERROR, why);
     e->plaintext_quarantines = quarantine_count(e->options->data_dir, true);
     if (e->plaintext_quarantines)
         e->log(
@@ -123,5 +119,7 @@ void encryption_report(struct encryption *e, struct node *n, uint64_t now)
         e->recount_at = now + COUNT_INTERVAL_NS;
     }
     node_host_info(n)->plaintext_quarantines = e->plaintext_quarantines;
-    node_host_info(n)->key_reload_failed = e->reload_failed;
+    /* During a reload, the node reports its new key before the quarantines have it. */
+    node_host_info(n)->key_reload_failed = e->reload_failed || e->has_stale_quarantine ||
+                                           (e->reloading && node_host_info(n)->set_aside[0]);
 }

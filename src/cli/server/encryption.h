@@ -15,12 +15,13 @@ struct encryption {
     struct io *io;
     struct keyring *keyring; /* NULL if the node does not encrypt */
     bool reloading, reload_again, reload_failed;
+    bool has_stale_quarantine; /* Some quarantine needs another master key. */
     uint32_t plaintext_quarantines;
     uint64_t recount_at;
     struct io_work work;
     /* The result of a reload, which belongs to a pool thread while `reloading` is set. */
-    enum log_level result_level;
-    char result[640];
+    enum : uint8_t { RELOAD_COMPLETE, RELOAD_PARTIAL, RELOAD_FAILED } outcome;
+    char result[1152];
 };
 
 /* Reads the master keys and opens e->keyring. Set the fields up to `security` first, and call
@@ -31,7 +32,7 @@ bool encryption_open(struct encryption *e, struct io *io, char *error, size_t er
  * unencrypted data. Call it once at startup, after any new quarantine was created. */
 void encryption_check_quarantines(struct encryption *e);
 /* Starts reading the master keys again on a pool thread, and rotates to the first one. Logs the
- * result. After a failure, the previous keys stay in use. */
+ * result. If the node's own rotation fails, the previous keys stay in use. */
 void encryption_reload(struct encryption *e);
 /* Updates the node's report of failed reloads and unencrypted quarantines. Call it in each
  * iteration of the event loop. */

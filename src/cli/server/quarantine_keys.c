@@ -19,7 +19,6 @@ constexpr unsigned DEPTH_MAX = 4;
 
 struct rotation {
     struct master_keys *masters;
-    enum quarantine_keys_result result;
     char *error;
     size_t error_size;
 };
@@ -28,7 +27,6 @@ struct rotation {
 static void note_error(struct rotation *r, const char *path, int error)
 {
     if (!error || error == ENOENT || error == ENOTDIR) return;
-    r->result = QUARANTINE_KEYS_FAILED;
     (void)snprintf(r->error, r->error_size,
                    "cannot give the new master key to the old data in %s: %s; correct the cause or "
                    "delete that data, and send SIGHUP before you destroy the previous key",
@@ -59,9 +57,11 @@ static void rotate_file(struct rotation *r, int dir, const char *path)
     if (error) return note_error(r, path, error);
     if (keyring_file_rotate(buf_bytes(&file), r->masters, &fresh, why, sizeof why)) {
         if (fresh.size) note_error(r, path, replace_keys(dir, buf_bytes(&fresh)));
-    } else if (r->result == QUARANTINE_KEYS_CURRENT) {
-        r->result = QUARANTINE_KEYS_FOREIGN;
-        (void)snprintf(r->error, r->error_size, "cannot read the old data in %s: %s", path, why);
+    } else {
+        (void)snprintf(r->error, r->error_size,
+                       "cannot read the old data in %s: %s, or move that data away; then send "
+                       "SIGHUP",
+                       path, why);
     }
 }
 
@@ -82,11 +82,11 @@ static void rotate_tree(struct rotation *r, const char *path, unsigned depth)
     (void)closedir(d);
 }
 
-enum quarantine_keys_result quarantine_keys_rotate(const char *dir, struct master_keys *masters,
-                                                   char *error, size_t error_size)
+bool quarantine_keys_rotate(const char *dir, struct master_keys *masters, char *error,
+                            size_t error_size)
 {
     struct rotation r = {.masters = masters, .error = error, .error_size = error_size};
     error[0] = 0;
     rotate_tree(&r, dir, 0);
-    return r.result;
+    return !error[0];
 }

@@ -8,17 +8,10 @@
 
 #include "crypto/master_keys.h"
 
-enum quarantine_keys_result : uint8_t {
-    QUARANTINE_KEYS_CURRENT,
-    QUARANTINE_KEYS_FOREIGN, /* None of the given master keys opens some file. */
-    QUARANTINE_KEYS_FAILED,  /* Some file may still need one of the previous master keys. */
-};
-
 /* Wraps the data keys of all quarantines in the data directory `dir`, and of the lanes and
- * quarantines within them, with the current master key. Blocks. Returns the worst result, with a
- * message in `error` unless that is QUARANTINE_KEYS_CURRENT. */
-[[nodiscard]] enum quarantine_keys_result quarantine_keys_rotate(const char *dir,
-                                                                 struct master_keys *masters,
-                                                                 char *error, size_t error_size);
+ * quarantines within them, with the current master key. Blocks. Returns false, with a message in
+ * `error`, if some of them may still need another master key. */
+[[nodiscard]] bool quarantine_keys_rotate(const char *dir, struct master_keys *masters, char *error,
+                                          size_t error_size);
 
 #endif

@@ -22,8 +22,10 @@ static struct file_bytes file_bytes(struct node *n)
 
 static uint64_t encrypted_ppm(struct node *n)
 {
+    const struct node_host_info *host = &n->frontend.host_info;
+    bool may_need_other_key = host->key_reload_failed && host->set_aside[0];
     if (keyring_forbids_plaintext(n->config.keyring))
-        return WHOLE_PPM - (n->frontend.host_info.plaintext_quarantines > 0);
+        return WHOLE_PPM - (host->plaintext_quarantines || may_need_other_key);
     struct file_bytes b = file_bytes(n);
     if (b.plain >= b.total) return 0;
     return (uint64_t)((double)(b.total - b.plain) / (double)b.total * (WHOLE_PPM - 1));

@@ -177,7 +177,7 @@ const struct info_field info_fields[] = {
      "Share of the WAL and the storage engine's files that is encrypted, by size.",
      .metric = "synod_encrypted_ratio"},
     {"encryption_reload_failed", INFO_GAUGE, INFO_NO_UNIT,
-     "1 if the last attempt to reload the master keys after SIGHUP failed, otherwise 0.",
+     "1 if the last reload of the master keys failed, or an `aside-*` folder may need another key.",
      .metric = "synod_encryption_reload_failed"},
     {"encryption_plaintext_dirs", INFO_GAUGE, INFO_NO_UNIT,
      "On a node that encrypts, the number of `aside-ID` directories with unencrypted data. Each "

@@ -128,7 +128,7 @@ static void check_errors(struct diagnosis *d)
          "a command failed an assertion, which is a bug in synod"},
         {"audit_lost_bytes", 0, FINDING_AUDIT_LOST, "the audit log has lost events"},
         {"encryption_reload_failed", 0, FINDING_KEY_RELOAD_FAILED,
-         "the master keys could not be reloaded"},
+         "the master keys could not be reloaded, or data that was set aside needs another key"},
         {"replica_ids_used_ppm", 500000, FINDING_IDS_USED, HALF_USED("replica")},
         {"object_ids_used_ppm", 500000, FINDING_IDS_USED, HALF_USED("object")},
         {"user_ids_used_ppm", 500000, FINDING_IDS_USED, HALF_USED("user")},
