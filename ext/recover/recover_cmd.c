@@ -361,7 +361,9 @@ static void print_loss(const struct recover *r)
     bool has_damage = false;
     for (size_t i = 0; i < r->survey.count; i++)
         has_damage |= r->survey.survivors[i]->may_have_forgotten;
-    if (leaves_out_source(plan))
+    if (r->has_two_histories)
+        printf("\nLost: all writes after %s.\n", date_format(r->backup_ms, DATE_EXACT, cut));
+    else if (leaves_out_source(plan))
         puts("\nLost: any later writes."), print_left_out(plan);
     else if (plan->cut_ts == RECOVERY_NO_CUT)
         printf("\nLost: any later writes, which only %s had.\n",
@@ -378,6 +380,10 @@ static void print_loss(const struct recover *r)
                time_of(newest_survivor_ts(&r->survey), newest),
                r->has_majority ? "start the nodes, and send SYNOD BACKUP FORK"
                                : "add --without-backup");
+    if (plan->unlinked)
+        printf("No log shows that the later writes in %s continue the backup, so its disk may have "
+               "been set back.\nTo use that history instead, add --without-backup.\n",
+               plan->unlinked->survivor->name);
     if (plan->limit == RECOVERY_UNPROVEN)
         printf("Some slots have data up to %s, but %s.\nWith --mix-times that data is kept, "
                "although earlier writes may be missing.\n",
@@ -775,7 +781,7 @@ static int recover(struct recover *r, int dir_count, char **dirs)
     int failed = r->dry_run ? 0 : recover_dir_discard(dir);
     int status = failed ? fail_to_move(r, failed) : make_plan(r, dir_count, dirs);
     if (status != EXIT_DONE || r->dry_run) return status;
-    if (r->yes && r->has_two_histories && !r->backup_until)
+    if (r->yes && (r->has_two_histories || r->plan.unlinked) && !r->backup_until)
         return cli_fail("--yes does not choose between the backup's history and that of the disks; "
                         "nothing was changed. For the backup's, add --backup-until latest");
     if (!r->yes && !confirm())

@@ -26,6 +26,7 @@ struct directory {
     struct identity identity;
     char path[PATH_MAX];
     bool is_copy;      /* It is not this host's. */
+    bool is_blocked;   /* A lane without replicas keeps its host from starting. */
     char damage[1024]; /* why its node cannot start, or empty */
 };
 
@@ -113,7 +114,7 @@ static int identify(struct directory *d, struct bytes rows)
 }
 
 /* With `has_sibling`, another lane of the same host has been read. Its cluster and the newest map
- * stand in for this lane's own files. */
+ * stand in for this lane's own files. Clears d->identity.bootstrapped if the lane is of no use. */
 static int read_directory(struct recover_survey *s, struct directory *d, bool has_sibling)
 {
     struct survivor *v = &d->survivor;
@@ -127,8 +128,7 @@ static int read_directory(struct recover_survey *s, struct directory *d, bool ha
         return cli_fail("'%s' and '%s' belong to different clusters; leave one out, or move this "
                         "host's data away with `synod recover --set-aside`",
                         directory_at(s, 0)->path, d->path);
-    s->cluster = d->identity.cluster;
-    map_file_read(v->io, v->keyring, s->cluster, &map);
+    map_file_read(v->io, v->keyring, d->identity.cluster, &map);
     if (!map.size && !d->identity.node) buf_append_bytes(&map, buf_bytes(&s->map));
     v->map = buf_bytes(&map);
     v->node = d->identity.node;
@@ -145,6 +145,12 @@ static int read_directory(struct recover_survey *s, struct directory *d, bool ha
             "without it, leave it out; if it is this host's, first run `synod recover "
             "--set-aside`.",
             d->path, error);
+    if (!d->identity.node && !v->count) {
+        printf("LEFT OUT: %s, which has neither `identity` nor a replica.\n", d->path);
+        d->identity.bootstrapped = false;
+        return EXIT_DONE;
+    }
+    s->cluster = d->identity.cluster;
     take_map(s, v->map);
     return d->identity.node ? EXIT_DONE : identify(d, v->map);
 }
@@ -166,7 +172,7 @@ static bool has_only_data(const char *dir, unsigned lane)
 }
 
 static int add_lane(struct recover_survey *s, const char *dir, unsigned lane, struct host *host,
-                    bool has_sibling)
+                    bool has_sibling, bool *blocks_host)
 {
     struct directory *d = mem_zalloc(sizeof *d);
     char error[512];
@@ -187,6 +193,7 @@ static int add_lane(struct recover_survey *s, const char *dir, unsigned lane, st
         status = fail_without_identity(d);
     else if (d->identity.bootstrapped)
         status = read_directory(s, d, has_sibling);
+    *blocks_host |= d->damage[0] && !d->survivor.count;
     if (status != EXIT_DONE || !d->identity.bootstrapped) return directory_free(d), status;
     ARRAY_RESERVE(s->survivors, s->capacity, s->count + 1);
     s->survivors[s->count++] = &d->survivor;
@@ -197,24 +204,28 @@ int recover_survey_add(struct recover_survey *s, const char *dir, struct host *h
 {
     int status = EXIT_DONE;
     size_t first = s->count;
+    bool is_blocked = false;
     if (!host && !has_node(dir, 0) && !(has_only_data(dir, 0) && lanes_exist(dir)))
         return cli_fail("cannot use '%s' as a node's data directory: its identity file: %s; check "
                         "the path, and give the directory the same owner as this host's",
                         dir, strerror(errno));
     for (unsigned lane = 0; status == EXIT_DONE && lane < RING_LANES_MAX; lane++)
         if (has_node(dir, lane))
-            status = add_lane(s, dir, lane, lane ? NULL : host, s->count > first);
+            status = add_lane(s, dir, lane, lane ? NULL : host, s->count > first, &is_blocked);
     for (unsigned lane = 0; status == EXIT_DONE && lane < RING_LANES_MAX; lane++) {
         if (!has_only_data(dir, lane)) continue;
         if (s->count > first)
-            status = add_lane(s, dir, lane, lane ? NULL : host, true);
+            status = add_lane(s, dir, lane, lane ? NULL : host, true, &is_blocked);
         else
             printf("LEFT OUT: lane %u of %s, which has data but neither `identity` nor `ring`.\n"
                    "Put one of those files back to use it.\n",
                    lane, dir);
     }
-    for (size_t i = first; i < s->count; i++)
-        ((struct directory *)s->survivors[i])->is_copy = !host;
+    for (size_t i = first; i < s->count; i++) {
+        struct directory *d = (struct directory *)s->survivors[i];
+        d->is_copy = !host;
+        d->is_blocked = is_blocked;
+    }
     if (status == EXIT_DONE && !host && s->count == first)
         return cli_fail(
             "'%s' has never been a member of a cluster; check the path, or leave it out", dir);
@@ -424,8 +435,9 @@ static bool can_vote(const struct recover_survey *s, const struct probes *all, u
     for (size_t i = 0; all && i < all->count; i++)
         if (all->probe[i].node.id == node && all->probe[i].is_member) return true;
     const struct directory *d = directory_of(s, node);
-    return d && !d->identity.rolled_back && !d->damage[0] && !d->survivor.log_is_damaged &&
-           !d->survivor.unreadable_count && !has_forked_replica(&d->survivor, slot_lo, slot_hi);
+    return d && !d->is_blocked && !d->identity.rolled_back && !d->damage[0] &&
+           !d->survivor.log_is_damaged && !d->survivor.unreadable_count &&
+           !has_forked_replica(&d->survivor, slot_lo, slot_hi);
 }
 
 static bool has_majority(const struct recover_survey *s, const struct probes *all,

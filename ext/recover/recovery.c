@@ -205,24 +205,30 @@ static uint64_t last_chosen_ts(const struct survivor_replica *r)
     return count > r->in_base ? r->log[count - 1].ts : r->record.commit_ts;
 }
 
-/* With `has_later`, a survivor must also have a chosen entry after the archived one. */
+/* Returns true if the log has a chosen entry of the slot after `ts`. */
+static bool has_chosen_after(const struct choice *c, uint64_t ts)
+{
+    return c->log->origin == RECORD_READ && !c->log->is_forked &&
+           u64_min(last_chosen_ts(c->log), c->span.to_ts) > ts;
+}
+
+/* With `has_later`, a survivor must also have a chosen entry after the archived one. Its log then
+ * proves a second history, whatever follows that entry and whatever the other logs lack. */
 static bool lacks_archived_entry(const struct recovery_input *in, uint16_t slot, bool has_later)
 {
     struct catalog_span archived = catalog_span_at(in->catalog, slot);
-    bool has_slot = false;
+    bool lacks = false;
     for (size_t i = 0; archived.position && i < in->survivor_count; i++) {
         for (uint32_t k = 0; k < in->survivors[i]->count; k++) {
             struct choice c = {&in->survivors[i]->replica[k]};
             if (!survivor_span_of(c.log, slot, &c.span)) continue;
-            if (c.span.is_behind || c.span.from_ts > archived.shipped_ts ||
-                log_continues(&c, archived.shipped_ts))
-                return false;
-            has_slot |=
-                !has_later || (c.log->origin == RECORD_READ && !c.log->is_forked &&
-                               u64_min(last_chosen_ts(c.log), c.span.to_ts) > archived.shipped_ts);
+            bool reaches_back = c.span.from_ts <= archived.shipped_ts;
+            if (log_continues(&c, archived.shipped_ts)) return false;
+            if (!has_later && (c.span.is_behind || !reaches_back)) return false;
+            lacks |= !has_later || (reaches_back && has_chosen_after(&c, archived.shipped_ts));
         }
     }
-    return has_slot;
+    return lacks;
 }
 
 bool recovery_backup_is_ahead(const struct recovery_input *in, bool is_majority)
@@ -410,6 +416,35 @@ static void find_conflict(struct planner *p)
     }
 }
 
+/* Returns true if some log of the slot has both entries, which are then of one history. */
+static bool are_linked(const struct planner *p, uint16_t slot, uint64_t ts, uint64_t later_ts)
+{
+    for (size_t i = 0; i < p->replica_count; i++) {
+        struct choice c = {p->replica[i]};
+        if (survivor_span_of(c.log, slot, &c.span) && log_continues(&c, ts) &&
+            log_continues(&c, later_ts))
+            return true;
+    }
+    return false;
+}
+
+static const struct survivor_replica *find_unlinked(const struct planner *p)
+{
+    for (uint16_t slot = 0; slot < ARCHIVE_SLOTS; slot++) {
+        if (!recovery_part_at(p->plan, slot)->uses_backup) continue;
+        struct catalog_span archived = catalog_span_at(p->in->catalog, slot);
+        for (size_t i = 0; archived.position && i < p->replica_count; i++) {
+            struct choice c = {p->replica[i]};
+            if (survivor_has_rows(c.log, slot) && survivor_span_of(c.log, slot, &c.span) &&
+                has_chosen_after(&c, archived.shipped_ts) &&
+                !are_linked(p, slot, archived.shipped_ts,
+                            u64_min(last_chosen_ts(c.log), c.span.to_ts)))
+                return c.log;
+        }
+    }
+    return nullptr;
+}
+
 /* ---- the plan ---- */
 
 /* Returns false if the part with slot 0 ends before the first cluster map. A failed read is left to
@@ -513,6 +548,7 @@ bool recovery_plan(const struct recovery_input *input, struct recovery_plan *pla
         plan->is_possible = divide(p);
     }
     if (plan->is_possible && input->salvages) find_conflict(p);
+    if (plan->is_possible) plan->unlinked = find_unlinked(p);
     planner_free(p);
     return good;
 }

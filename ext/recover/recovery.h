@@ -73,6 +73,9 @@ struct recovery_plan {
     uint64_t mixed_ts;  /* of the newest entry that mixes_times may keep */
     /* A replica with chosen entries that the newest log of its group lacks, or NULL. */
     const struct survivor_replica *other_history;
+    /* A replica with later writes in a slot that comes from the backup, if no log shows that they
+     * continue the backup's history. Otherwise NULL. */
+    const struct survivor_replica *unlinked;
     /* A replica without a record that has later writes than a part, but cannot be joined to it.
      * Either choice then loses writes. `newer` is nullptr if there is none. */
     struct {

@@ -161,6 +161,21 @@ def a_lane_without_its_identity_and_its_map_is_recovered(env):
         expect("Recovered 101 keys" in (output := recover(n, "--salvage")), output)
 
 
+@scenario(limit=120, backends=EPOLL, tag="slow", real_timers=True)
+def a_lane_without_replicas_needs_no_identity(env):
+    c = env.cluster(nodes=1, groups=1, cores=2, log_mib=8)
+    c.target = []
+    (n,) = c.nodes
+    c.wait_ready([n.start()], seconds=60)
+    until(60, "both lanes have joined", lambda: len(n.status()["nodes"]) == 2)
+    write(n, "k")
+    n.kill()
+    for name in "identity", "ring":
+        pathlib.Path(n.dir, "lane-1", name).unlink(missing_ok=True)
+        expect("LEFT OUT" in recover(n, "--dry-run"))
+    expect("Recovered 101 keys" in (output := recover(n)), output)
+
+
 def recovers_a_busy_bank(env, survivors, backup, **layout):
     c = seeded(env, backup, **layout)
     with Ledger(c, tellers=6, pause=0) as ledger:

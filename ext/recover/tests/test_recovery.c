@@ -637,6 +637,51 @@ TEST(all_groups_are_cut_at_the_same_time_if_the_log_is_damaged)
     assert_true(o.is_possible && o.limit == RECOVERY_BEHIND && o.lost > 0);
 }
 
+/* The survivor's log is damaged after its last writes. Returns true if an operator must choose. */
+static bool doubts_history(bool is_set_back, bool is_trimmed)
+{
+    struct bank *b = bank_open(1, 3, 2, true, is_trimmed ? 64u << 10 : 1u << 20);
+    struct cluster *c = &b->c;
+    char error[512];
+    for (uint32_t i = 0; i < 3; i++) cluster_copy_disk(c, i);
+    write_steps(b, 0, 10);
+    cluster_run(c, 3000);
+    for (uint32_t i = 0; i < 3; i++) cluster_kill(c, i);
+    for (uint32_t i = 0; i < 3; i++) {
+        if (is_set_back) cluster_restore_disk(c, i);
+        c->member[i].config.backup_store = nullptr;
+        cluster_start(c, i);
+    }
+    cluster_run(c, 8000);
+    write_steps(b, 0, 10);
+    cluster_run(c, 1000);
+    client_check(client_open(c, 0), "SET marker 1", "+OK\r\n");
+    write_steps(b, 0, 10);
+    cluster_kill(c, 0);
+    world_each_file(c->w, 0, damage_marker, nullptr);
+    destroy(b, 1);
+    struct archive archive = {.store = b->store[CLUSTER_MAX], .cluster = b->backup_id};
+    struct catalog *catalog;
+    assert_int_equal(catalog_load(&archive, &catalog, &(struct object_error){}), ARCHIVE_OK);
+    assert_true(b->survivor[0]->log_is_damaged);
+    struct recovery_input input = {b->survivor, 1, catalog, catalog_status(catalog).restorable_ms};
+    struct recovery_plan plan;
+    assert_true(recovery_plan(&input, &plan, error, sizeof error));
+    assert_int_equal(recovery_backup_is_ahead(&input, false), is_set_back);
+    bool doubts = plan.unlinked;
+    recovery_plan_deinit(&plan);
+    catalog_free(catalog);
+    bank_close(b);
+    return doubts;
+}
+
+TEST(a_damaged_or_short_log_does_not_hide_a_second_history)
+{
+    assert_false(doubts_history(false, false));
+    assert_true(doubts_history(true, false));
+    assert_true(doubts_history(false, true));
+}
+
 TEST(an_idle_group_of_a_lone_node_does_not_cost_the_writes_before_the_damage)
 {
     for (uint64_t seed = 0; seed < 4; seed++) {
