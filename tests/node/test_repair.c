@@ -261,6 +261,27 @@ TEST(a_repair_does_not_wait_for_a_voter_that_has_long_been_absent)
     cluster_deinit(&c);
 }
 
+/* Both learn at the same time that the third node has their keys. */
+TEST(damaged_voters_restart_in_the_order_of_their_ids_but_wait_only_for_a_while)
+{
+    for (int is_stuck = 0; is_stuck < 2; is_stuck++) {
+        struct cluster c;
+        start(&c, 3);
+        cluster_kill(&c, 2);
+        for (uint32_t i = 0; i < 2; i++) corrupt(&c, i, 5000, 5200), scrub(&c, i);
+        run(&c, 5000);
+        cluster_start(&c, 2);
+        int ms = 0;
+        for (; !node_wants_restart(c.member[1].node); ms += 50, cluster_run(&c, 50)) {
+            assert_true(ms < 40000);
+            if (!is_stuck && node_wants_restart(c.member[0].node))
+                cluster_kill(&c, 0), cluster_start(&c, 0);
+        }
+        assert_true(is_stuck ? ms > 10000 : ms < 15000 && is_healthy_voter(&c, 0));
+        cluster_deinit(&c);
+    }
+}
+
 TEST(a_new_replica_is_put_together_from_two_damaged_ones)
 {
     struct cluster c;
@@ -473,7 +494,8 @@ TEST(the_removal_of_an_absent_learner_releases_the_log_and_waits_for_the_repair,
     lose_learner_with_last_copy(&c);
     run(&c, 15000);
     assert_true(reply_has(&c, "SYNOD STATUS FINDINGS", "until node 2 returns or is dead"));
-    assert_true(reply_has(&c, "SYNOD NODE REMOVE 2", "run `synod repair`"));
+    assert_true(reply_has(&c, "SYNOD STATUS FINDINGS", "copy its data directory"));
+    assert_true(reply_has(&c, "SYNOD NODE REMOVE 2", "copy its data directory and start it"));
     run(&c, 2000);
     assert_true(group_replica_on(replica_on(&c, 0), 2));
     assert_true(group_all_durable(replica_on(&c, 0), true) > 0);

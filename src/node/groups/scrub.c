@@ -23,6 +23,8 @@
 #define CHECK_EVERY   (100 * MS)
 #define RESTART_DELAY (2000 * MS)  /* at most; nodes should not restart at the same time */
 #define RESTART_WAIT  (10000 * MS) /* for absent voters, without which a restart stops a group */
+/* A damaged voter may wait for RESTART_WAIT itself, and then needs time to return. */
+constexpr uint64_t TURN_NS = 2 * RESTART_WAIT;
 constexpr uint64_t SCRUB_VALID_NS = 3'600'000 * MS;
 
 struct scrub {
@@ -37,6 +39,7 @@ struct scrub {
     uint64_t salvage_at, salvage_pause, logged_at;
     bool is_requested;             /* see scrub_awaits_salvage */
     uint64_t check_at, restart_at; /* restart_at is 0 while a replica lacks another copy */
+    uint32_t turns;                /* the highest result of turns_ahead since restart_at was set */
     /* arguments and results of the running pool work */
     uint64_t cursor, size, rate;
     struct engine_damage damage;
@@ -256,6 +259,26 @@ static uint64_t voter_absent_since(struct node *n)
     return since;
 }
 
+/* Damaged voters restart in the order of their ids, because two at once would stop their group.
+ * Returns how many of them come before this node, including those that are restarting. */
+static uint32_t turns_ahead(struct node *n)
+{
+    uint32_t most = 0;
+    for (uint32_t i = 0; i < n->group_count; i++) {
+        struct group *g = n->group[i];
+        uint32_t count = 0;
+        for (int k = 0; g->px && k < g->config.count; k++) {
+            const struct paxos_member *m = &g->config.member[k];
+            if (m->role == PAXOS_LEARNER || m->node >= n->identity.node) continue;
+            const struct group_peer *gp = group_peer(g, m->node);
+            const struct peer *p = node_peer(n, m->node);
+            count += gp && gp->suspect && p && n->now < p->last_received_at + RESTART_WAIT;
+        }
+        if (count > most) most = count;
+    }
+    return most;
+}
+
 /* The damage may fail a flush. Once the memtables are full, the node's groups that lack a voter are
  * stopped anyway, and only the restart ends that. */
 static bool is_stalled_by_failing_flush(const struct node *n)
@@ -269,14 +292,19 @@ static bool may_repair(struct scrub *s)
 {
     struct node *n = s->node;
     if (!check_copies(s)) {
-        s->restart_at = 0;
+        s->restart_at = s->turns = 0;
         return false;
     }
     if (!s->restart_at) s->restart_at = n->now + 1 + io_random(n->io) % RESTART_DELAY;
+    if (n->now < s->restart_at) return false;
+    if (is_stalled_by_failing_flush(n)) return true;
+    /* The limit stays, although the voters ahead become fewer as they are repaired. */
+    uint32_t ahead = turns_ahead(n);
+    if (ahead > s->turns) s->turns = ahead;
+    if (ahead && n->now < s->restart_at + s->turns * TURN_NS) return false;
     /* A voter that has been absent for long is unlikely to return soon. One that comes and goes
      * must not postpone the repair without end. */
-    uint64_t since = is_stalled_by_failing_flush(n) ? 0 : voter_absent_since(n);
-    if (n->now < s->restart_at) return false;
+    uint64_t since = voter_absent_since(n);
     return !since || n->now >= u64_min(since, s->restart_at) + RESTART_WAIT;
 }
 

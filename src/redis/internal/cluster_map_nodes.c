@@ -174,7 +174,8 @@ static void remove_unreachable(struct map_change *c, struct leaving *l)
     if (l->holds_lost && !l->named.witness)
         return reply_failf(c->out, marks ? FAILURE_UNKNOWN : FAILURE_UNSAFE_CHANGE,
                            "node %u is marked as dead, but may have the last copy of keys that no "
-                           "other replica can read; start it, or run `synod repair`, and then "
+                           "other replica can read; copy its data directory and start it, or run "
+                           "`synod repair`, and then "
                            "repeat the removal",
                            l->named.id);
     reply_failf(c->out, marks ? FAILURE_UNKNOWN : FAILURE_TRYAGAIN,

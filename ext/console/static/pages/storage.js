@@ -61,7 +61,7 @@ function nodeTable({ nodes }) {
 }
 
 function repairState(repair) {
-  if (repair["has-lost-keys"]) return [badge("bad", "Unreadable keys"), h("small", null, "Start any node that is down, or run synod repair.")];
+  if (repair["has-lost-keys"]) return [badge("bad", "Unreadable keys"), h("small", null, "If a node is down, copy its data directory and start it. Otherwise run synod repair.")];
   if (repair.from) return [badge("busy", repair.reason ? "Repairing" : "Copying"), muted(` from node ${repair.from}`)];
   if (repair["lacks-source"]) return [badge("bad", "No source"), h("small", null, "Start a node that has this group.")];
   return badge("warn", "Waiting");

@@ -99,8 +99,9 @@
       "Wait for the copies, which `synod status` shows. They need another replica that is up. " \
       "Check the node's log and disk.") \
     X(KEYS_LOST, TOLERANCE, OWN, \
-      "Start any node that is down. Otherwise run `synod repair --from TARGET`, or without a " \
-      "backup `synod repair --accept-loss`. Until then, moves and full backups wait.") \
+      "If a node is down, copy its data directory, which its start may overwrite, and start it. " \
+      "Otherwise run `synod repair --from TARGET`, or without a backup " \
+      "`synod repair --accept-loss`. Until then, moves and full backups wait.") \
     X(ZONE_AT_RISK, TOLERANCE, VIEW, \
       "Run nodes in three zones, and run `synod set survive zone`.") \
     X(MOVES_STOPPED, TOLERANCE, VIEW, "Run `synod set moves-max 2`.") \
@@ -177,7 +178,7 @@
     X(AUDIT_LOST, ERRORS, OWN, \
       "Fix the free space or the permissions of its file, and restart the node.") \
     X(KEY_RELOAD_FAILED, ERRORS, OWN, \
-      "Correct the key file as the node's log says, and send SIGHUP to the node.") \
+      "Correct the key file or the folder that the log names, keep all keys, and send SIGHUP.") \
     X(IDS_USED, ERRORS, OWN, \
       "Before they run out, move the data to a new cluster with `synod export` and " \
       "`synod import` (docs/reference/limits.md).") \
