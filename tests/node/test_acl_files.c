@@ -133,6 +133,13 @@ static void expect_user(const char *name, const char *rules)
     }
 }
 
+static void expect_reported(uint32_t node, const char *names)
+{
+    struct bytes got = file_edits_outdated_users(c.member[node].node);
+    if (!bytes_equal(got, bytes_str(names)))
+        fail_msg("node %u reports '%.*s', not '%s'", node, (int)got.size, got.data, names);
+}
+
 #define FOR_HOSTS_AND_LANES(text)                                                                  \
     for (int lanes = 0; lanes < 2 && (start(lanes, text), true); cluster_deinit(&c), lanes++)
 
@@ -143,6 +150,7 @@ TEST(an_edit_revokes_the_patterns_and_passwords_that_commands_have_given, CI)
         call(1, "ACL SETUSER bob resetpass >p2 resetkeys ~a:* ~b:*");
         edit_all("user bob on >p1 ~a:* +get", 0);
         expect_user("bob", "on >p2 ~a:* +get");
+        expect_reported(0, "bob"), has_warned = false;
         edit_all("user bob on >p3 ~a:* +get", 2);
         expect_user("bob", "on >p3 ~a:* +get");
         assert_false(has_warned);
@@ -210,55 +218,88 @@ TEST(an_edit_applies_rights_and_passwords_that_an_earlier_save_had)
     cluster_deinit(&c);
 }
 
-TEST(an_edit_to_a_password_that_a_command_has_removed_keeps_the_last_one)
+TEST(an_edit_to_a_password_that_a_command_has_removed_leaves_neither)
 {
     start(false, "user bob on >p1 >p2");
     call(0, "ACL SETUSER bob <p1");
     edit_all("user bob on >p2", 0);
     edit_all("user bob on >p1", 1);
-    expect_user("bob", "on >p2");
-    assert_true(has_warned);
-    edit_all("user bob on >p2", 2);
-    expect_user("bob", "on >p2");
+    expect_user("bob", "on");
+    restart(1), expect_reported(1, "bob");
+    edit_all("user bob on >p3", 2);
+    expect_user("bob", "on >p3");
+    expect_reported(1, "");
     cluster_deinit(&c);
 }
 
-TEST(a_file_that_is_put_back_after_a_save_locks_nobody_out)
+TEST(a_file_that_is_put_back_after_a_save_revokes_the_saved_logins)
 {
     const char *text = "user bob on >p1\nuser eve on >p1";
     start(false, text);
     call(0, "ACL SETUSER bob resetpass >p2"), call(0, "ACL SETUSER eve nopass"),
         call(0, "ACL SAVE");
     write_file(0, text), restart(0);
-    expect_user("bob", "on >p2"), expect_user("eve", "on >p1");
+    expect_user("bob", "on"), expect_user("eve", "on >p1");
     assert_true(has_warned);
     cluster_deinit(&c);
 }
 
 /* Variables, and files that an init container copies, change only at each node's restart. */
-TEST(a_rolling_edit_undoes_no_command_between_the_restarts)
+TEST(a_rolling_edit_undoes_no_restriction_between_the_restarts)
 {
     const char *text = "user bob on >p1\nuser eve on >p2 ~*";
     start(false, "user bob off >p1\nuser eve on >p1 ~a");
     write_file(0, text), restart(0);
     call(0, "ACL SETUSER bob off"), call(0, "ACL SETUSER eve >p3 resetkeys ~a");
     write_file(1, text), restart(1);
-    expect_user("bob", "off >p1"), expect_user("eve", "on >p2 >p3 ~a");
+    expect_user("bob", "off >p1"), expect_user("eve", "on >p2 ~a");
     assert_true(has_warned);
     cluster_deinit(&c);
 }
 
-TEST(a_rolling_edit_restores_no_password_that_a_command_has_replaced_by_nopass)
+TEST(a_line_with_a_password_ends_nopass_although_a_command_has_removed_that_password)
 {
     start(false, "user bob on nopass");
-    write_file(0, "user bob on >leaked"), restart(0);
-    call(0, "ACL SETUSER bob nopass");
-    write_file(1, "user bob on >leaked"), restart(1);
-    expect_user("bob", "on nopass");
+    call(0, "ACL SETUSER bob >p1"), call(0, "ACL SETUSER bob nopass");
+    call(0, "CONFIG SET requirepass p1"), call(0, "CONFIG SET requirepass \"\"");
+    write_file(1, "user bob on >p1\nuser default on >p1 ~* &* +@all"), restart(1);
+    expect_user("bob", "on >p1"), expect_user("default", "on >p1 ~* &* +@all");
     cluster_deinit(&c);
 }
 
-TEST(a_rolling_restriction_undoes_no_command_between_the_restarts)
+TEST(a_line_does_not_replace_requirepass_by_a_password_that_a_command_has_removed)
+{
+    start(false, "");
+    call(0, "CONFIG SET requirepass p1"), call(0, "CONFIG SET requirepass \"\"");
+    for (uint32_t i = 0; i < NODES; i++) c.member[i].config.password = "option";
+    edit_all("user default on >p1 ~* &* +@all", 0);
+    expect_user("default", "on >option ~* &* +@all");
+    expect_reported(0, "default");
+    cluster_deinit(&c);
+}
+
+TEST(each_start_reports_a_login_that_the_file_forbids)
+{
+    start(false, "user bob off >p1\nuser eve on >p1\nuser ann on >p1\nuser cid on >p1 >p2");
+    call(0, "ACL SETUSER bob on"), call(0, "ACL SETUSER eve >p2");
+    call(0, "ACL SETUSER ann nopass"), call(0, "ACL SETUSER cid <p2");
+    for (int i = 0; i < 2; i++) restart(1), expect_reported(1, "bob, eve, ann");
+    call(1, "ACL LOAD"), expect_reported(1, "");
+    cluster_deinit(&c);
+}
+
+TEST(acl_save_runs_after_a_transaction)
+{
+    start(false, "");
+    call(0, "ACL SETUSER bob");
+    client_check(admin[0], "MULTI\r\nSET k 1\r\nACL SAVE\r\nEXEC",
+                 "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n+OK\r\n+OK\r\n");
+    assert_non_null(strstr(file[0], "user bob"));
+    client_check(admin[0], "MULTI\r\nACL SAVE\r\nEXEC", "+OK\r\n+QUEUED\r\n*1\r\n+OK\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(a_restriction_applies_again_if_a_command_of_unknown_order_has_lifted_it)
 {
     const char *text = "user bob off >p1\nuser eve on >p1 ~a";
     start(false, "user bob on >p1\nuser eve on >p1 >p2 ~*\nuser ann on >p1");
@@ -266,9 +307,8 @@ TEST(a_rolling_restriction_undoes_no_command_between_the_restarts)
     call(0, "ACL SETUSER bob on"), call(0, "ACL SETUSER eve >p2 ~b");
     call(0, "ACL SETUSER ann on >p2");
     write_file(1, text), restart(1);
-    expect_user("bob", "on >p1"), expect_user("eve", "on >p1 >p2 ~a ~b");
-    expect_user("ann", "on >p2");
-    assert_true(bytes_equal(file_edits_outdated_users(c.member[1].node), BYTES("bob, eve, ann")));
+    expect_user("bob", "off >p1"), expect_user("eve", "on >p1 ~a"), expect_user("ann", nullptr);
+    expect_reported(1, "bob, eve, ann");
     cluster_deinit(&c);
 }
 
@@ -277,9 +317,10 @@ TEST(a_node_that_catches_up_with_one_edit_after_another_changes_nothing)
     const char *first = "user bob off >p1\nuser eve on >p1", *second = "user bob off >p1";
     start(false, "user bob on >p1\nuser eve on >p1");
     write_file(0, first), restart(0), write_file(0, second), restart(0);
-    call(0, "ACL SETUSER eve on >p2");
+    call(0, "ACL SETUSER bob ~a");
     write_file(1, first), restart(1), write_file(1, second), restart(1);
-    expect_user("eve", "on >p2");
+    expect_user("bob", "off >p1 ~a"), expect_user("eve", nullptr);
+    expect_reported(1, "");
     cluster_deinit(&c);
 }
 
@@ -657,6 +698,82 @@ TEST(random_edits_loads_saves_commands_and_crashes_do_what_the_operator_means, C
                 expect_user(i ? "u1" : "u0", m.user[i].exists ? string_of(&rules) : nullptr);
             }
         }
+        cluster_deinit(&c);
+    }
+}
+
+/* ---- each node has its own file, and no order of edits and commands is known ---- */
+
+static struct model_user random_user(struct model *m)
+{
+    return (struct model_user){pick(m, 6), pick(m, 3), pick(m, 8), pick(m, NO_PATTERN)};
+}
+
+static void put_rules_or_nopass(const struct model_user *u, struct buf *out)
+{
+    put_rules(u, out);
+    if (!u->passwords) buf_printf(out, " nopass");
+}
+
+/* Returns one bit for each of the model's passwords that `u` accepts, and one for any other. */
+static uint64_t accepted_passwords(const struct user *u)
+{
+    uint64_t bits = u->nopass ? 15 : 0;
+    for (uint8_t i = 0; i < 3; i++) {
+        SCOPED_BUF hash = {};
+        password_hash(bytes_of((uint8_t[]){'p', '0' + i}, 2), &hash);
+        for (size_t at = 0; at < u->hashes.size; at += USER_HASH_SIZE)
+            bits |= (uint64_t)!memcmp(u->hashes.data + at, hash.data, USER_HASH_SIZE) << i;
+    }
+    return bits;
+}
+
+static void expect_closed(uint32_t node, const struct model_user *was, const struct model_user *is)
+{
+    SCOPED_BUF rules = {};
+    const struct user *u = users_find(c.member[(node + 1) % NODES].node->access.users, BYTES("u"));
+    if (!u) return;
+    if (!is->exists) {
+        assert_false(was->exists);
+        return;
+    }
+    uint64_t forbidden = is->passwords ? accepted_passwords(u) & ~is->passwords : 0;
+    if (!was->exists || was->on) assert_true(is->on || !u->on);
+    if (was->exists) assert_int_equal(forbidden & was->passwords, 0);
+    if (!was->exists || was->passwords != is->passwords) assert_false(forbidden && u->nopass);
+    user_describe(u, &rules);
+    const char *text = string_of(&rules);
+    for (uint32_t i = 0; i < NO_PATTERN && (!was->exists || was->pattern != is->pattern); i++)
+        assert_true(i == is->pattern || !strstr(text, (char[]){'~', 'k', (char)('0' + i), 0}));
+    if (u->on && accepted_passwords(u) && (forbidden || !is->on)) expect_reported(node, "u");
+}
+
+static void run_unordered_step(struct model *m, struct model_user *lines)
+{
+    SCOPED_BUF text = {};
+    uint32_t kind = pick(m, 6), node = pick(m, NODES);
+    struct model_user was = lines[node], u = pick(m, 2) ? random_user(m) : lines[pick(m, NODES)];
+    if (kind < 2) {
+        buf_printf(&text, u.exists ? "ACL SETUSER u reset " : "ACL DELUSER u");
+        if (u.exists) put_rules_or_nopass(&u, &text);
+        return call(node, string_of(&text));
+    }
+    if (u.exists) buf_printf(&text, "user u "), put_rules_or_nopass(&u, &text);
+    write_file(node, string_of(&text));
+    lines[node] = u;
+    if (kind == 2) return call(node, "ACL LOAD");
+    restart(node);
+    expect_closed(node, &was, &u);
+}
+
+TEST(after_a_start_the_cluster_allows_nothing_that_the_file_has_just_come_to_forbid, CI)
+{
+    for (uint32_t seed = 0; seed < test_rounds(20); seed++) {
+        struct model m = {};
+        struct model_user lines[NODES] = {};
+        prng_init(&m.random, seed);
+        start(false, "");
+        for (int step = 0; step < 60; step++) run_unordered_step(&m, lines);
         cluster_deinit(&c);
     }
 }

@@ -7,6 +7,7 @@
 #include "cluster.h"
 
 #include "node/cluster/restored.h"
+#include "redis/acl/users.h"
 #include "redis/encoding/object.h"
 #include "shard/key_layout.h"
 
@@ -45,14 +46,28 @@ static void fill(struct client *k)
     send_ok(k, "SYNOD SET moves-max 123");
     send_ok(k, "SELECT 5");
     send_ok(k, "SET other database");
+    send_ok(k, "ACL SETUSER own on >own");
+    send_ok(k, "ACL SETUSER banned off");
+    send_ok(k, "ACL DELUSER deleted");
     send_ok(k, "ACL SETUSER default resetpass >secret");
 }
 
-static int old_cluster_setup(void **state)
+static const char *users_text;
+
+static int read_users(void *, bool, struct buf *text)
+{
+    buf_printf(text, "%s", users_text);
+    return 0;
+}
+
+static struct engine_mem_disk *old_disk(bool is_held)
 {
     struct cluster c;
     cluster_prepare(&c, 1, 2, 1);
     c.member[0].config.colocate = "app:*:";
+    c.member[0].config.hold_cluster_version = is_held;
+    c.member[0].config.callbacks.users_file = read_users;
+    users_text = "user app on >leaked\nuser fired on >f\nuser banned on >b\nuser deleted on >d";
     cluster_start(&c, 0);
     cluster_settle(&c);
     cluster_run(&c, 1000);
@@ -61,8 +76,14 @@ static int old_cluster_setup(void **state)
     for (uint32_t g = 0; g < 2; g++) assert_true(group_flush(c.member[0].node->group[g]));
     world_leave(c.w, 0);
     cluster_run(&c, 1000);
-    *state = engine_mem_disk_copy(c.member[0].disk);
+    struct engine_mem_disk *disk = engine_mem_disk_copy(c.member[0].disk);
     cluster_deinit(&c);
+    return disk;
+}
+
+static int old_cluster_setup(void **state)
+{
+    *state = old_disk(false);
     return 0;
 }
 
@@ -286,6 +307,75 @@ RESTORED_TEST(seeds_form_the_cluster_and_other_nodes_discard_their_rows)
     run(&c, 5, 20000);
     expect_complete(&c);
     cluster_deinit(&c);
+}
+
+static void expect_edited_users(struct cluster *c, uint32_t node)
+{
+    static const char *const refused[] = {"secret", "app leaked", "fired f", "banned b",
+                                          "deleted d"};
+    struct client *k = client_open(c, node);
+    for (size_t i = 0; i < sizeof refused / sizeof *refused; i++) {
+        SCOPED_BUF storage = {};
+        client_sendf(k, "AUTH %s", refused[i]);
+        assert_true(bytes_starts_with(client_reply(k, &storage), "-WRONGPASS"));
+    }
+    client_check(k, "AUTH new\r\nAUTH app fresh\r\nAUTH own own", OK OK OK);
+}
+
+RESTORED_TEST(the_present_acl_file_applies_to_the_restored_users, CI)
+{
+    for (int has_seeds = 0; has_seeds < 2; has_seeds++) {
+        struct cluster c;
+        prepare(&c, state, 3, 1, 3);
+        if (has_seeds) use_seeds(&c);
+        users_text = "user default on >new ~* &* +@all\nuser app on >fresh\nuser banned on >b\n"
+                     "user deleted on >d";
+        for (uint32_t i = 0; i < 2; i++) c.member[i].config.callbacks.users_file = read_users;
+        for (int start = 0; start < 2; start++) {
+            run(&c, 3, 10000);
+            for (uint32_t i = 0; i < 3; i++) expect_edited_users(&c, i);
+            cluster_kill(&c, 0);
+        }
+        cluster_deinit(&c);
+    }
+}
+
+RESTORED_TEST(a_restored_node_that_loses_its_map_does_not_apply_its_acl_file_again)
+{
+    struct cluster c;
+    prepare(&c, state, 1, 1, 1);
+    c.member[0].config.callbacks.users_file = read_users;
+    users_text = "user app on >fresh";
+    run(&c, 1, 5000);
+    send_ok(log_in(&c, 0), "ACL SETUSER fired on >again");
+    world_enter(c.w, 0);
+    assert_true(group_flush(c.member[0].node->group[0]));
+    world_leave(c.w, 0);
+    cluster_run(&c, 1000);
+    cluster_kill(&c, 0);
+    assert_int_equal(io_file_remove(world_io(c.w, 0), "ring"), 0);
+    run(&c, 1, 5000);
+    client_check(client_open(&c, 0), "AUTH fired again", OK);
+    cluster_deinit(&c);
+}
+
+TEST(a_backup_without_a_history_of_users_is_only_narrowed_by_the_acl_file, CI)
+{
+    struct cluster c;
+    void *old = old_disk(true);
+    prepare(&c, &old, 1, 1, 1);
+    c.member[0].config.callbacks.users_file = read_users;
+    users_text = "user app on >fresh";
+    for (int i = 0; i < 2; i++) cluster_expect_refusal(&c, 0, "different passwords for app");
+    users_text = "user app off >leaked\nuser banned on >b\nuser deleted on >d";
+    run(&c, 1, 5000);
+    struct client *k = log_in(&c, 0);
+    client_check(k, "AUTH own own", OK);
+    struct users *all = c.member[0].node->access.users;
+    assert_false(users_find(all, BYTES("app"))->on || users_find(all, BYTES("banned"))->on);
+    assert_null(users_find(all, BYTES("deleted")));
+    cluster_deinit(&c);
+    engine_mem_disk_free(old);
 }
 
 static bool one_row(void *ctx, struct bytes *key, struct bytes *value, bool *deleted)

@@ -229,7 +229,7 @@ TEST(a_restart_applies_the_edits_of_the_acl_file_and_nothing_else)
                  "ACL SETUSER own on >a\r\nACL SETUSER same >b\r\nACL SETUSER changed +set",
                  OK OK OK);
     restart_with_users(&c, EDITED_FILE);
-    assert_non_null(strstr(last_warning, "users same, own, and"));
+    assert_non_null(strstr(last_warning, "outdated for the users same,"));
     for (int restarts = 0; restarts < 2; restarts++) {
         expect_login(&c, 0, "deleted a", false);
         expect_login(&c, 0, "changed old", false);
@@ -308,6 +308,10 @@ TEST(a_denial_with_the_prefix_of_a_module_must_name_one_of_its_commands)
     expect_prefix(admin, "ACL LOAD", "-ERR The rule '-JSON.DLE' denies an unknown command");
     users_text = "user u +@all ~a*\xc2\xa0-flushall";
     expect_prefix(admin, "ACL LOAD", "-ERR A denial has become part of the rule before it");
+    users_text = "user u +@all ~a*\u3000-flushall";
+    expect_prefix(admin, "ACL LOAD", "-ERR A denial has become part of the rule before it");
+    users_text = "user u on > +@all";
+    expect_prefix(admin, "ACL LOAD", "-ERR A password is empty");
     expect_prefix(admin, "ACL SETUSER u -json.dle", "-ERR Error in ACL SETUSER modifier");
     if (command_named("ft.dropindex"))
         expect_prefix(admin, "ACL SETUSER u (+@all -ft.dropindx)", "-ERR Error in ACL SETUSER");

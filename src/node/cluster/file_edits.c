@@ -36,6 +36,7 @@ struct file_edits {
     struct buf users_text;  /* of the pending or last edit, after without_option */
     struct buf start_users; /* the recorded users at the start */
     struct buf outdated;    /* names, for file_edits_outdated_users */
+    struct buf unclear;     /* names, from file_history_infer_former */
     bool has_checked_users;
     bool has_newer_file; /* a look has found an edit that the record lacks */
     bool has_users_file, has_record;
@@ -210,6 +211,14 @@ static bool note_missing_file(struct node *n)
 bool file_edits_start(struct node *n, bool founds, char *error, size_t error_size)
 {
     struct file_edits *e = n->access.edits;
+    if (e->unclear.size) {
+        snprintf(error, error_size,
+                 "the ACL file and the restored data have different passwords for %.*s, and either "
+                 "may be outdated; start once with --acl-users '" KEEP_COMMENT "' instead of the "
+                 "file, and then run ACL LOAD with the file if it is right",
+                 (int)e->unclear.size, (const char *)e->unclear.data);
+        return false;
+    }
     if (would_delete_all_users(e)) {
         snprintf(error, error_size,
                  "the ACL file is empty, which would delete its users from the cluster; put its "
@@ -243,7 +252,7 @@ void file_edits_free(struct node *n)
     if (!e) return;
     struct buf *all[] = {&e->recorded.users,   &e->recorded.settings, &e->present.users,
                          &e->present.settings, &e->users_text,        &e->file_text,
-                         &e->start_users,      &e->outdated};
+                         &e->start_users,      &e->outdated,          &e->unclear};
     for (size_t i = 0; i < COUNT_OF(all); i++) buf_deinit(all[i]);
     acl_file_deinit(&e->file);
     mem_free(e);
@@ -282,6 +291,21 @@ void file_edits_load_record(struct node *n, struct reader *in)
     e->users_are_pending = e->has_users_file && !bytes_equal(users, buf_bytes(&e->present.users));
 }
 
+void file_edits_note_restore(struct node *n, struct bytes row)
+{
+    struct file_edits *e = n->access.edits;
+    if (!e->has_users_file) return;
+    buf_clear(&e->recorded.users);
+    set_present_users(n, buf_bytes(&e->file_text));
+    bool is_complete = file_history_infer_former(row, buf_bytes(&e->present.users),
+                                                 &e->recorded.users, &e->unclear);
+    e->version = is_complete ? file_history_version(row) : 0;
+    e->position = is_complete ? file_history_version(BYTES("")) : 0; /* before any change */
+    e->has_record = true;
+    e->users_are_pending =
+        !bytes_equal(buf_bytes(&e->recorded.users), buf_bytes(&e->present.users));
+}
+
 /* ---- users ---- */
 
 static bool has_history(const struct node *n)
@@ -295,7 +319,8 @@ static struct file_edit edit_to(const struct node *n, const struct buf *text)
     /* A starting node loads its users before the cluster version. */
     bool is_early = n->ring.cluster_version && !has_history(n);
     return (struct file_edit){buf_bytes(&e->recorded.users), buf_bytes(text),
-                              is_early ? 0 : e->version, is_early ? 0 : e->position};
+                              is_early ? 0 : e->version, is_early ? 0 : e->position,
+                              n->access.password.size};
 }
 
 /* Records that the node's file said `file`, a row, when the cluster had the users of `row`. */
@@ -325,9 +350,11 @@ static void list_outdated_users(struct node *n, struct bytes row)
 {
     struct file_edits *e = n->access.edits;
     buf_clear(&e->outdated);
-    file_history_list_outdated(
-        row, &(struct file_edit){buf_bytes(&e->start_users), buf_bytes(&e->users_text)},
-        &e->outdated);
+    file_history_list_outdated(row,
+                               &(struct file_edit){buf_bytes(&e->start_users),
+                                                   buf_bytes(&e->users_text),
+                                                   .has_requirepass = n->access.password.size},
+                               &e->outdated);
 }
 
 static void check_users(struct node *n, struct bytes row)
@@ -336,12 +363,13 @@ static void check_users(struct node *n, struct bytes row)
     e->has_checked_users = true;
     list_outdated_users(n, row);
     if (e->outdated.size)
-        node_log(n, LOG_LEVEL_WARN,
-                 "this node's ACL file is outdated for the users %.*s, or conflicts with a later "
-                 "change, so they may have lost access; update the file, or run ACL LOAD on this "
-                 "node, which applies the whole "
-                 "file and deletes all other users",
-                 (int)e->outdated.size, (const char *)e->outdated.data);
+        node_log(
+            n, LOG_LEVEL_WARN,
+            "this node's ACL file is outdated for the users %.*s, or conflicts with a later "
+            "change, so their access may differ from it; update the file, or run ACL LOAD on this "
+            "node, which applies the whole "
+            "file and deletes all other users",
+            (int)e->outdated.size, (const char *)e->outdated.data);
     else if (e->users_are_pending)
         node_log(n, LOG_LEVEL_INFO,
                  "applied the edit of this node's ACL file to the cluster's users");
@@ -524,7 +552,8 @@ static void send_users(struct node *n)
                             buf_bytes(&e->recorded.users),
                             buf_bytes(&e->users_text),
                             bytes_of(version, reply_format_i64(version, e->version)),
-                            bytes_of(position, reply_format_i64(position, e->position))};
+                            bytes_of(position, reply_format_i64(position, e->position)),
+                            n->access.password.size ? BYTES("requirepass") : BYTES("")};
     n->access.edits->is_sending = true;
     router_send_args(n, 0, "synod|map", words, COUNT_OF(words), on_users_reply, n);
 }

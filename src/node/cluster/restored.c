@@ -10,6 +10,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "node/cluster/cluster.h"
+#include "node/cluster/file_edits.h"
 #include "node/core/settings.h"
 #include "node/cluster/agreed_options.h"
 #include "redis/acl/users.h"
@@ -445,6 +446,14 @@ static bool is_restored_standby(const struct node *n)
     return is_standby;
 }
 
+/* A node that has lost its copy of the map adopts the origin's rows again. */
+static bool has_applied_entries(const struct node *n)
+{
+    for (uint32_t i = 0; i < n->group_count; i++)
+        if (n->group[i]->px && n->group[i]->shard->applied) return true;
+    return false;
+}
+
 /* The colocation rules are already in the node's identity. */
 static void adopt_row(struct node *n, const struct origin *o, struct ring_row *row)
 {
@@ -453,6 +462,9 @@ static void adopt_row(struct node *n, const struct origin *o, struct ring_row *r
         if (o->recovered_groups) n->ring.replicas = row->settings.replicas;
     } else if (row->type == RING_ROW_USERS) {
         n->access.epoch = FIRST_MAP_EPOCH;
+        /* A standby has the users of its primary. */
+        if (!is_restored_standby(n) && !has_applied_entries(n))
+            file_edits_note_restore(n, row->users.list);
         n->hooks.cluster->users_changed(n, row->users.list);
         n->cluster.map.dirty = true;
     } else if (row->type == RING_ROW_PARAMETERS) {

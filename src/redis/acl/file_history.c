@@ -9,7 +9,13 @@ constexpr uint32_t BY_COMMAND = UINT32_MAX;
 
 enum part : uint8_t { PART_STATE, PART_PASSWORDS, PART_RIGHTS, PART_LINE, PART_ONE_PASSWORD };
 /* The history stores these like losses, under digests of their own. */
-enum event : uint8_t { EVENT_VALUE_GIVEN = 1, EVENT_PART_GIVEN, EVENT_CONFLICT, EVENT_LOAD };
+enum event : uint8_t {
+    EVENT_VALUE_GIVEN = 1,
+    EVENT_PART_GIVEN,
+    EVENT_CONFLICT,
+    EVENT_LOAD,
+    EVENT_FIRST
+};
 
 /* ---- digests ---- */
 
@@ -176,6 +182,12 @@ static void put_given(const struct user *named, const struct user *line, enum pa
     buf_u64(events, part_given(named, part));
 }
 
+void file_history_note_first(const struct users *first, struct buf *events)
+{
+    for (uint32_t i = 0; i < first->count; i++)
+        buf_u64(events, event_of(digest_of(first->user[i], PART_LINE), EVENT_FIRST));
+}
+
 void file_history_note_load(struct bytes row, const struct users *before, const struct users *after,
                             struct buf *events)
 {
@@ -243,6 +255,7 @@ void file_history_append(struct bytes row, const struct users *before, const str
 struct edit {
     struct history cluster;
     uint32_t version, position;
+    bool has_requirepass;
     struct users *former, *present;
     uint32_t first; /* 1 if the present file has no line for `default`, and otherwise 0 */
     /* The user in question: its former line, its present line, and the cluster's user. Each may be
@@ -255,7 +268,11 @@ static bool edit_begin(struct edit *e, struct bytes row, const struct file_edit 
                        struct buf *error)
 {
     struct map named = {};
-    *e = (struct edit){history_of(row), from->version, from->position, users_decode(from->before),
+    *e = (struct edit){history_of(row),
+                       from->version,
+                       from->position,
+                       from->has_requirepass,
+                       users_decode(from->before),
                        users_decode(BYTES(""))};
     history_index(&e->cluster);
     bool good = users_load_lines(e->present, from->after, &named, error);
@@ -299,15 +316,28 @@ static bool was_lost_after(const struct edit *e, enum part part, uint32_t versio
     return lost_at(&e->cluster, value_of(e->named, e->after, part)) > version;
 }
 
+/* Returns true if the line's value is the last that a file has given, after the node's position. */
+static bool was_given_since(const struct edit *e, enum part part)
+{
+    return last_given_at(&e->cluster, e->named, e->after, part) > e->position;
+}
+
+/* Returns true if `u`, which may be nullptr, accepts any password on this node. */
+static bool is_open(const struct edit *e, const struct user *u)
+{
+    return u && u->nopass && !(e->has_requirepass && e->named == e->present->user[0]);
+}
+
 enum verdict : uint8_t { VERDICT_KEEP, VERDICT_APPLY, VERDICT_CONFLICT };
 
 /* The rule of file_history.h. */
 static enum verdict judge(const struct edit *e, enum part part)
 {
     if (have_same_part(e->before, e->after, part)) return VERDICT_KEEP;
-    if (last_given_at(&e->cluster, e->named, e->after, part) > e->position) return VERDICT_KEEP;
     uint64_t value = value_of(e->named, e->user, part);
-    if (value == value_of(e->named, e->after, part)) return VERDICT_APPLY;
+    bool is_in_force = value == value_of(e->named, e->after, part);
+    if (was_given_since(e, part)) return is_in_force ? VERDICT_KEEP : VERDICT_CONFLICT;
+    if (is_in_force) return VERDICT_APPLY;
     bool may_be_forgotten =
         part == PART_PASSWORDS ? lacks_history(e) : e->position < e->cluster.horizon;
     if (may_be_forgotten && value != value_of(e->named, e->before, part)) return VERDICT_CONFLICT;
@@ -345,26 +375,33 @@ static bool take_passwords(const struct edit *e, struct user *to)
     return has_new || !has_refused;
 }
 
-static bool can_log_in(const struct user *u)
+/* Adds the user's passwords, except those that have left its line. */
+static void keep_passwords(const struct edit *e, struct user *to)
 {
-    return u->nopass || u->hashes.size;
-}
-
-/* Sets the user's passwords, except those that have left its line. */
-static void keep_passwords(const struct edit *e, enum verdict verdict, struct user *to)
-{
-    to->nopass = false;
-    buf_clear(&to->hashes);
     for (size_t i = 0; i < password_count(e->user); i++) {
         struct bytes password = password_at(e->user, i);
-        if (!has_password(e->before, password) || has_password(e->after, password))
+        if (e->user->nopass || e->after->nopass || !has_password(e->before, password) ||
+            has_password(e->after, password))
             add_password(to, password);
     }
-    if (can_log_in(to) || !can_log_in(e->user) || !can_log_in(e->after)) return;
-    /* A refused edit must not lock the user out. Its password is safer than `nopass`, unless the
-     * cluster has had that edit already. For `default`, `nopass` may stand for `requirepass`. */
-    const struct user *kept = e->user->nopass && verdict == VERDICT_APPLY ? e->after : e->user;
-    for (size_t i = 0; i < password_count(kept); i++) add_password(to, password_at(kept, i));
+}
+
+static void copy_passwords(const struct user *from, struct user *to)
+{
+    to->nopass = from->nopass;
+    buf_append_bytes(&to->hashes, buf_bytes(&from->hashes));
+}
+
+static void choose_passwords(const struct edit *e, enum verdict verdict, struct user *to)
+{
+    if (verdict == VERDICT_KEEP) return copy_passwords(e->user, to);
+    /* An open user accepts the line's passwords already. */
+    if (is_open(e, e->user) || (e->user->nopass && verdict == VERDICT_APPLY))
+        return copy_passwords(e->after, to);
+    if (take_passwords(e, to)) return;
+    to->nopass = false;
+    buf_clear(&to->hashes);
+    keep_passwords(e, to);
 }
 
 static bool reset_user(struct users *all, const struct user *named, struct bytes rules,
@@ -388,11 +425,7 @@ static void describe_login(const struct edit *e, const enum verdict *verdict, st
     bool on = verdict[PART_STATE] == VERDICT_KEEP    ? e->user->on
               : verdict[PART_STATE] == VERDICT_APPLY ? e->after->on
                                                      : e->user->on && e->after->on;
-    if (verdict[PART_PASSWORDS] == VERDICT_KEEP)
-        for (size_t i = 0; i < password_count(e->user); i++)
-            add_password(&login, password_at(e->user, i));
-    else if (!take_passwords(e, &login))
-        keep_passwords(e, verdict[PART_PASSWORDS], &login);
+    choose_passwords(e, verdict[PART_PASSWORDS], &login);
     buf_printf(rules, " %s %s", on ? "on" : "off", login.nopass ? "nopass" : "resetpass");
     for (size_t at = 0; at < login.hashes.size; at += USER_HASH_SIZE)
         buf_printf(rules, " #%.*s", USER_HASH_SIZE, login.hashes.data + at);
@@ -415,10 +448,9 @@ static bool change_user(const struct edit *e, struct users *all, struct buf *eve
     const struct user *result = users_find(all, bytes_str(e->after->name));
     for (enum part part = 0; part <= PART_LINE; part++) {
         bool has_changed = digest_of(result, part) != was[part];
-        if (has_changed ||
-            (verdict[part] == VERDICT_APPLY && have_same_part(result, e->after, part)))
-            put_given(e->after, e->after, part, events);
-        if (has_changed && verdict[part] == VERDICT_CONFLICT)
+        bool is_applied = verdict[part] == VERDICT_APPLY && have_same_part(result, e->after, part);
+        if (has_changed || is_applied) put_given(e->after, e->after, part, events);
+        if (verdict[part] != VERDICT_KEEP && !is_applied)
             buf_u64(events, conflict_of(result, result));
     }
     return true;
@@ -427,7 +459,7 @@ static bool change_user(const struct edit *e, struct users *all, struct buf *eve
 static bool create_user(const struct edit *e, struct users *all, struct buf *events,
                         struct buf *error)
 {
-    if (e->before || lacks_history(e) || judge(e, PART_LINE) == VERDICT_KEEP) return true;
+    if (e->before || lacks_history(e) || was_given_since(e, PART_LINE)) return true;
     struct user result = *e->after;
     result.nopass = false, result.hashes = (struct buf){};
     bool creates = take_passwords(e, &result), good = !creates || replace_user(all, &result, error);
@@ -476,7 +508,8 @@ static uint32_t position_of_line(const struct edit *e)
 uint32_t file_history_advance(struct bytes row, struct bytes before, struct bytes after,
                               uint32_t position)
 {
-    struct edit e = {history_of(row), 0, position, users_decode(before), users_decode(after)};
+    struct edit e = {history_of(row),    0, position, false, users_decode(before),
+                     users_decode(after)};
     history_index(&e.cluster);
     for (uint32_t i = 0; i < e.former->count + e.present->count; i++) {
         bool is_edited = i < e.former->count ? select_former_line(&e, i, e.present)
@@ -486,6 +519,57 @@ uint32_t file_history_advance(struct bytes row, struct bytes before, struct byte
     }
     edit_end(&e);
     return position;
+}
+
+static void put_name(const struct user *u, struct buf *names)
+{
+    if (names->size < NAMES_BYTES_MAX) buf_printf(names, "%s%s", names->size ? ", " : "", u->name);
+}
+
+/* ---- a restore ---- */
+
+static uint32_t founded_at(const struct history *h, const struct user *u)
+{
+    return lost_at(h, event_of(digest_of(u, PART_LINE), EVENT_FIRST));
+}
+
+static bool came_from_file(const struct history *h, const struct user *u)
+{
+    uint32_t deleted = lost_at(h, digest_of(u, PART_LINE));
+    return last_given_at(h, u, u, PART_LINE) > deleted || founded_at(h, u) > deleted;
+}
+
+static bool has_unknown_password(const struct history *h, const struct user *line,
+                                 const struct user *u)
+{
+    for (size_t i = 0; i < password_count(line); i++)
+        if (!has_password(u, password_at(line, i)) && !password_lost_at(h, line, i)) return true;
+    return false;
+}
+
+bool file_history_infer_former(struct bytes row, struct bytes present, struct buf *former,
+                               struct buf *unclear)
+{
+    SCOPED_BUF error = {};
+    struct history h = history_of(row);
+    struct users *all = users_decode(row), *lines = users_decode(present);
+    struct users *result = users_decode(BYTES(""));
+    history_index(&h);
+    bool is_complete = founded_at(&h, all->user[0]);
+    for (uint32_t i = 0; i < all->count; i++) {
+        const struct user *u = all->user[i], *line = users_find(lines, bytes_str(u->name));
+        bool had_line = !line && came_from_file(&h, u);
+        if (!is_complete && line && line->hashes.size && u->hashes.size &&
+            has_unknown_password(&h, line, u)) {
+            had_line = last_given_at(&h, u, u, PART_PASSWORDS);
+            if (!had_line) put_name(u, unclear);
+        }
+        if (had_line) (void)replace_user(result, u, &error); /* a stored user is valid */
+    }
+    users_encode(result, former);
+    map_deinit(&h.by_digest);
+    users_release(all), users_release(lines), users_release(result);
+    return is_complete;
 }
 
 /* ---- a running node ---- */
@@ -535,17 +619,27 @@ bool file_history_settle_edit(struct bytes row, const struct file_edit *edit, st
 
 /* ---- reports ---- */
 
-static bool has_won_conflict(const struct edit *e)
+/* Returns true if the user is as a conflict has left it, and that concerns this line. */
+static bool is_in_conflict(const struct edit *e)
 {
-    return !users_have_same_rules(e->before, e->after) &&
-           lost_at(&e->cluster, conflict_of(e->named, e->user)) >
-               lost_at(&e->cluster, event_of(0, EVENT_LOAD));
+    uint32_t version = lost_at(&e->cluster, conflict_of(e->named, e->user));
+    for (enum part part = 0; part <= PART_LINE; part++)
+        if (lost_at(&e->cluster, value_of(e->named, e->user, part)) > version) return false;
+    return version > lost_at(&e->cluster, event_of(0, EVENT_LOAD)) &&
+           !(users_have_same_rules(e->before, e->after) &&
+             users_have_same_rules(e->user, e->after));
 }
 
-static void put_name(const struct edit *e, struct buf *names)
+static bool allows_forbidden_login(const struct edit *e)
 {
-    if (names->size < NAMES_BYTES_MAX)
-        buf_printf(names, "%s%s", names->size ? ", " : "", e->named->name);
+    const struct user *u = e->user;
+    if (!u || !u->on || !(u->nopass || u->hashes.size)) return false;
+    if (!e->after->on) return true;
+    if (e->after->nopass) return false;
+    if (u->nopass) return is_open(e, u);
+    for (size_t i = 0; i < password_count(u); i++)
+        if (!has_password(e->after, password_at(u, i))) return true;
+    return false;
 }
 
 static bool is_outdated(const struct edit *e)
@@ -572,10 +666,12 @@ void file_history_list_outdated(struct bytes row, const struct file_edit *edit, 
     bool good = edit_begin(&e, row, edit, &error);
     for (uint32_t i = e.first; good && i < e.present->count; i++) {
         (void)select_line(&e, i, all);
-        if (is_outdated(&e) || has_won_conflict(&e)) put_name(&e, names);
+        if (is_outdated(&e) || is_in_conflict(&e) || allows_forbidden_login(&e))
+            put_name(e.named, names);
     }
     for (uint32_t i = 1; good && i < e.former->count; i++)
-        if (select_former_line(&e, i, all) && (e.user || has_won_conflict(&e))) put_name(&e, names);
+        if (select_former_line(&e, i, all) && (e.user || is_in_conflict(&e)))
+            put_name(e.named, names);
     edit_end(&e);
     users_release(all);
 }

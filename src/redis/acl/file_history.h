@@ -6,15 +6,15 @@
  * value was last lost, and last given by a file. A node's *position* is the version up to which its
  * former file had followed. For each edited part, only the changes after that position count:
  *
- * 1. If the last file to give the part a value gave this one, the node merely catches up, and
- *    nothing changes. An edit thus applies once.
+ * 1. If the last file to give the part a value gave this one, and the user still has it, the node
+ *    merely catches up, and nothing changes.
  * 2. If the user has had this value and lost it, the file may be outdated, or may return to it on
  *    purpose. In this *conflict*, the user keeps only what both allow, and the node reports it.
  * 3. Otherwise the value applies.
  *
- * Rule 2 covers each single password, and one that a command has removed never returns. A refused
- * password leaves the user its last one. Only a new line whose passwords are allowed creates a
- * user.
+ * Rule 2 covers each single password, and one that a command has removed returns only in place of
+ * `nopass`. If the line's passwords are refused, the user keeps those that have not left the line,
+ * which may be none. Only a new line whose passwords are allowed creates a user.
  *
  * If the history does not reach back far enough, a part that is no longer as in the former file is
  * in conflict, and the edit creates no user.
@@ -38,6 +38,7 @@ struct file_edit {
     /* The version of the cluster's history when the node last read its file, or 0 without one. */
     uint32_t version;
     uint32_t position;
+    bool has_requirepass; /* on the node, `nopass` of `default` stands for that option */
 };
 
 /* In all of these functions, `row` is a row of users, which may lack a history. */
@@ -45,10 +46,12 @@ struct file_edit {
 /* Returns at least 1. */
 [[nodiscard]] uint32_t file_history_version(struct bytes row);
 /* Appends the history of `row` with one more change, which must follow a list of users in *out.
- * `events` is empty, or from one of the next two functions. The oldest losses beyond
+ * `events` is empty, or from the next three functions. The oldest losses beyond
  * FILE_HISTORY_LOSSES_MAX are dropped. */
 void file_history_append(struct bytes row, const struct users *before, const struct users *after,
                          bool is_command, struct bytes events, struct buf *out);
+/* Appends the events of a cluster whose first users come from a file. */
+void file_history_note_first(const struct users *first, struct buf *events);
 /* Appends the events of an ACL LOAD. */
 void file_history_note_load(struct bytes row, const struct users *before, const struct users *after,
                             struct buf *events);
@@ -58,6 +61,13 @@ void file_history_note_load(struct bytes row, const struct users *before, const 
                                            struct users *all, struct buf *events,
                                            struct buf *error);
 
+/* For the users of a backup, whose files are unknown: appends the row of a former file, such that
+ * the edit to the file of the row `present` covers all its lines, and removes the other users that
+ * a file has created. Returns false if the history does not reach back to the cluster's first
+ * users. `unclear` then gets the first names whose line has a password that may be new or removed.
+ */
+[[nodiscard]] bool file_history_infer_former(struct bytes row, struct bytes present,
+                                             struct buf *former, struct buf *unclear);
 /* Returns the position of a node whose file has changed between these two rows. */
 [[nodiscard]] uint32_t file_history_advance(struct bytes row, struct bytes before,
                                             struct bytes after, uint32_t position);
@@ -67,8 +77,8 @@ void file_history_note_load(struct bytes row, const struct users *before, const 
  * invalid. */
 [[nodiscard]] bool file_history_settle_edit(struct bytes row, const struct file_edit *edit,
                                             struct buf *settled);
-/* Appends the first names whose edit is not in force or was in conflict, or whose line has a
- * password that a file has removed. */
+/* Appends the first names whose edit is not in force or was in conflict, whose line has a password
+ * that a file has removed, or whose line forbids a login that the cluster allows. */
 void file_history_list_outdated(struct bytes row, const struct file_edit *edit, struct buf *names);
 
 #endif

@@ -28,6 +28,9 @@ void password_hash_file(struct bytes file, struct buf *text)
     const uint8_t *at = file.data;
     for (struct bytes rest = file, word; user_next_word(&rest, &word); at = rest.data) {
         buf_append(text, at, (size_t)(word.data - at));
-        password_hash_rule(word, text);
+        if (bytes_equal(word, BYTES(">")))
+            buf_append_bytes(text, word); /* users_load rejects it */
+        else
+            password_hash_rule(word, text);
     }
 }

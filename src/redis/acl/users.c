@@ -2,10 +2,9 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "redis/acl/file_history.h"
+#include "base/array.h"
 #include "redis/internal/cluster_map_rows.h"
 #include "redis/command/follow.h"
-
-#define NO_BREAK_SPACE "\xc2\xa0"
 
 #define FAIL(...) (buf_printf(error, __VA_ARGS__), false)
 
@@ -122,10 +121,38 @@ bool users_set(struct users *all, struct bytes name, struct bytes rules, struct 
     return size <= USER_TEXT_MAX || FAIL("The user's ACL rules exceed the limit of 32 KiB");
 }
 
+/* Returns true if `text` has a space that is not ASCII, followed by `then`. */
+static bool has_odd_space(struct bytes text, const char *then)
+{
+    static const char *const spaces[] = {
+        "\xc2\x85", "\u00a0", "\u1680", "\u180e", "\u2000", "\u2001", "\u2002", "\u2003", "\u2004",
+        "\u2005",   "\u2006", "\u2007", "\u2008", "\u2009", "\u200a", "\u200b", "\u200c", "\u200d",
+        "\u2028",   "\u2029", "\u202f", "\u205f", "\u2060", "\u3000", "\ufeff"};
+    for (size_t at = 0; at < text.size; at++) {
+        struct bytes rest = bytes_of(text.data + at, text.size - at);
+        for (size_t i = 0; rest.data[0] >= 0xc2 && i < COUNT_OF(spaces); i++) {
+            size_t size = strlen(spaces[i]);
+            if (bytes_starts_with(rest, spaces[i]) &&
+                bytes_starts_with(bytes_of(rest.data + size, rest.size - size), then))
+                return true;
+        }
+    }
+    return false;
+}
+
+/* A template leaves a bare ">" if its variable is unset, and anyone could then log in. */
+static bool check_passwords(struct bytes rules, struct buf *error)
+{
+    for (struct bytes word; user_next_word(&rules, &word);)
+        if (bytes_equal(word, BYTES(">")))
+            return FAIL("A password is empty; set one, or write nopass");
+    return true;
+}
+
 /* A misspelled denial would leave the command allowed. */
 static bool check_denials(struct bytes rules, struct buf *error)
 {
-    if (bytes_glob(BYTES("*" NO_BREAK_SPACE "-*"), rules, false))
+    if (has_odd_space(rules, "-"))
         return FAIL("A denial has become part of the rule before it; type the line again");
     for (struct bytes word; user_next_unknown_rule(&rules, &word);)
         if (word.data[word.data[0] == '('] == '-')
@@ -141,8 +168,8 @@ static bool load_line(struct users *all, struct bytes line, struct map *named, s
     if (!user_next_word(&line, &word) || word.data[0] == '#') return true;
     if (!bytes_equal(word, BYTES("user")) || !user_next_word(&line, &name))
         return FAIL("Invalid line in the ACL file; expected: user NAME RULE ...");
-    if (!users_set(all, name, BYTES("reset"), error) || !users_set(all, name, line, error) ||
-        !check_denials(line, error))
+    if (!check_passwords(line, error) || !users_set(all, name, BYTES("reset"), error) ||
+        !users_set(all, name, line, error) || !check_denials(line, error))
         return false;
     struct user *u = users_find(all, name);
     if (map_get(named, u->id)) return FAIL("Duplicate user '%s'", u->name);
@@ -155,9 +182,9 @@ bool users_load_lines(struct users *all, struct bytes text, struct map *named, s
     for (size_t number = 1; text.size; number++) {
         struct bytes line = bytes_cut(&text, "\n");
         if (load_line(all, line, named, error)) continue;
-        bool has_odd_space = bytes_glob(BYTES("*" NO_BREAK_SPACE "*"), line, false);
         return FAIL(" (line %zu%s; no user was changed)", number,
-                    has_odd_space ? ", which has a no-break space" : "");
+                    has_odd_space(line, "") ? ", which has a no-break space or a similar character"
+                                            : "");
     }
     return true;
 }
@@ -193,11 +220,13 @@ static bool apply_change(struct users *all, struct bytes row, const struct cmd_a
         return users_set(all, a->v[5], a->v[6], error) && user_check_names(a->v[6], error);
     if (arg_is(a, 4, "load") && a->count == 6) return users_load(all, a->v[5], error);
     int64_t version, position;
-    if (arg_is(a, 4, "edit") && a->count == 9 && bytes_to_i64(a->v[7], &version) &&
+    if (arg_is(a, 4, "edit") && a->count == 10 && bytes_to_i64(a->v[7], &version) &&
         bytes_to_i64(a->v[8], &position))
-        return file_history_apply_edit(
-            row, &(struct file_edit){a->v[5], a->v[6], (uint32_t)version, (uint32_t)position}, all,
-            events, error);
+        return file_history_apply_edit(row,
+                                       &(struct file_edit){a->v[5], a->v[6], (uint32_t)version,
+                                                           (uint32_t)position,
+                                                           arg_is(a, 9, "requirepass")},
+                                       all, events, error);
     for (uint32_t i = 5; i < a->count && arg_is(a, 4, "del"); i++) {
         struct user *u = users_find(all, a->v[i]);
         if (u == all->user[0]) return FAIL("The 'default' user cannot be removed");
@@ -237,6 +266,7 @@ bool map_change_users(struct map_change *c, const struct cmd_args *a, uint32_t *
         buf_printf(&error, "The ACL rules of all users together exceed the limit of 256 KiB; "
                            "remove users or rules");
     bool good = !error.size;
+    if (found != ROW_FOUND) file_history_note_first(before, &events);
     if (good && arg_is(a, 4, "load")) file_history_note_load(stored, before, all, &events);
     if (good && c->settings.cluster_version >= FILE_HISTORY_CLUSTER_VERSION)
         file_history_append(stored, before, all, arg_is(a, 4, "set") || arg_is(a, 4, "del"),

@@ -83,7 +83,7 @@ static inline const struct user *users_by_request_id(const struct users *all, ui
 /* Implements the internal command that changes the user table:
  *
  *   SYNOD MAP USERS first <KEEP | SET name rules | DEL name ... | LOAD text |
- *                          EDIT before after version position>
+ *                          EDIT before after version position <REQUIREPASS | "">>
  *
  * EDIT needs cluster version 28 (file_history.h).
  * `first` is the initial row, used only if the cluster map has no user row yet. The change is

@@ -39,7 +39,7 @@ const struct command local_commands[] = {
     ACL("log", -2, CMD_ADMIN, "Returns or clears the recent access denials of this node",
         "[count | RESET]", .traits = CMD_CHANGES_NODE),
     ACL("save", 2, CMD_ADMIN, "Writes the users to this node's ACL file", "",
-        .traits = CMD_CHANGES_NODE),
+        .traits = CMD_AFTER_COMMIT),
     ACL("setuser", -3, CMD_ADMIN | CMD_SECRET,
         "Creates or changes a user, and replies once all reachable nodes have the change",
         "username [rule [rule ...]]", .traits = CMD_AFTER_COMMIT, .redact = REDACT_ACL_RULES),
