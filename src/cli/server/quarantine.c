@@ -173,11 +173,11 @@ static void read_lost_writes(DIR *d, const char *name, struct timespec *newest,
     close(fd);
 }
 
-static bool was_only_voter(int dir, const char *name)
+static bool was_only_voter(const char *dir, const char *name)
 {
     char path[PATH_MAX];
-    snprintf(path, sizeof path, "%s/" NODE_ONLY_VOTER_FILE, name);
-    return faccessat(dir, path, F_OK, 0) == 0;
+    snprintf(path, sizeof path, "%s/%s/" NODE_ONLY_VOTER_FILE, dir, name);
+    return access(path, F_OK) == 0;
 }
 
 void quarantine_describe(const char *dir, struct node_host_info *info)
@@ -193,7 +193,7 @@ void quarantine_describe(const char *dir, struct node_host_info *info)
         if (!has_data(d, e->d_name, &st)) continue;
         buf_printf(&names, "%s%s", names.size ? ", " : "", e->d_name);
         read_lost_writes(d, e->d_name, &newest, info);
-        info->has_set_aside_writes |= was_only_voter(dirfd(d), e->d_name);
+        info->has_set_aside_writes |= was_only_voter(dir, e->d_name);
     }
     closedir(d);
     buf_u8(&names, 0);
@@ -278,7 +278,7 @@ int quarantine_delete_all(const char *dir, int64_t age_min_s, log_line_fn *log)
 bool quarantine_if_rolled_back(struct io *io, const char *dir, log_line_fn *log, char *error,
                                size_t error_size)
 {
-    char name[64], path[PATH_MAX], line[1024];
+    char name[64], line[1024];
     uint64_t disk = node_rolled_back_disk_id(io);
     if (!disk) return true;
     snprintf(name, sizeof name, QUARANTINE_PREFIX "%016llx", (unsigned long long)disk);
@@ -291,12 +291,11 @@ bool quarantine_if_rolled_back(struct io *io, const char *dir, log_line_fn *log,
                  dir, name, strerror(-failed));
         return false;
     }
-    snprintf(path, sizeof path, "%s/%s", dir, name);
     snprintf(line, sizeof line,
              "this node's disk was rolled back or its node was removed, so it rejoins the cluster "
              "empty; its old data was moved to %s/%s, %s",
              dir, name,
-             was_only_voter(AT_FDCWD, path)
+             was_only_voter(dir, name)
                  ? "which alone has any writes that it has acknowledged since; run `synod doctor`"
                  : "which you can delete once `synod status` reports state ok");
     log(NULL, LOG_LEVEL_WARN, line);

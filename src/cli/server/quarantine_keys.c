@@ -74,9 +74,12 @@ static void rotate_tree(struct rotation *r, const char *path, unsigned depth)
     for (const struct dirent *e; depth < DEPTH_MAX && (e = readdir(d));) {
         char inner[PATH_MAX];
         struct bytes name = bytes_str(e->d_name);
-        (void)snprintf(inner, sizeof inner, "%s/%s", path, e->d_name);
-        if (bytes_starts_with(name, QUARANTINE_PREFIX) ||
-            (depth && bytes_starts_with(name, LANES_DIR_PREFIX)))
+        if (!bytes_starts_with(name, QUARANTINE_PREFIX) &&
+            !(depth && bytes_starts_with(name, LANES_DIR_PREFIX)))
+            continue;
+        if (snprintf(inner, sizeof inner, "%s/%s", path, e->d_name) >= (int)sizeof inner)
+            note_error(r, path, ENAMETOOLONG);
+        else
             rotate_tree(r, inner, depth + 1);
     }
     (void)closedir(d);
