@@ -86,6 +86,16 @@ void damage_divide(const struct archive_damage *d, const struct catalog *c, stru
     mem_free(clipped), mem_free(all), mem_free(good);
 }
 
+void damage_assume_worst(struct archive_damage *d, const struct catalog *c)
+{
+    uint32_t count;
+    const struct catalog_full *fulls = catalog_fulls(c, &count);
+    uint64_t pending = catalog_status(c).pending_full;
+    if (!d->is_damaged) return;
+    for (uint32_t i = 0; i < count; i++) (void)damage_mark(d, fulls[i].id, 0);
+    if (pending) (void)damage_mark(d, pending, 0);
+}
+
 /* ---- the stored record ---- */
 
 static bool note_last(void *ctx, uint64_t number, const struct object_entry *)
@@ -167,6 +177,7 @@ enum archive_result damage_write(const struct catalog *c, struct archive_damage 
     if (object_store_put_if_absent(a->store, name, buf_bytes(&raw), error) != OBJECT_DONE)
         return ARCHIVE_FAILED;
     archive_name(a->cluster, FOLDER_DAMAGE, d->number, name);
+    d->is_damaged = false;
     /* A record that stays behind is never read. */
     if (d->number++) (void)object_store_delete(a->store, name, &(struct object_error){0});
     return ARCHIVE_OK;

@@ -19,7 +19,7 @@ struct archive_damage {
     uint64_t checks;  /* the cluster's count of failed checks that it reflects */
     int64_t lost_ms;  /* when the target was found to have lost indexes, or 0 */
     bool is_accepted; /* The operator has seen all of it, so it causes no finding. */
-    bool is_damaged;  /* The stored record is, so this one is empty. */
+    bool is_damaged;  /* The stored record is, so its marks are unknown. */
     struct buf marks; /* private */
 };
 void damage_deinit(struct archive_damage *d);
@@ -36,6 +36,8 @@ constexpr int64_t DAMAGE_NONE = INT64_MAX;
 /* Records that the full backup with this id provides no restore point after `intact_ms`, or removes
  * its mark if that is DAMAGE_NONE. Returns true if the record has changed. */
 bool damage_mark(struct archive_damage *d, uint64_t full, int64_t intact_ms);
+/* Marks every full backup if the stored record was damaged, because it may have marked any. */
+void damage_assume_worst(struct archive_damage *d, const struct catalog *c);
 /* Returns the full backup without the restore points that are marked. */
 struct catalog_full damage_clip(const struct archive_damage *d, struct catalog_full f);
 

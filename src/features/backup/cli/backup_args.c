@@ -99,6 +99,7 @@ int backup_source_load(struct backup_source *source, uint64_t cluster)
     source->lacks_damage = damage_read(&source->archive, &source->damage, &cause) != ARCHIVE_OK;
     if (catalog_load(&source->archive, &source->catalog, &error) != ARCHIVE_OK)
         return cli_fail("%s", error.text);
+    damage_assume_worst(&source->damage, source->catalog);
     if (source->lacks_damage)
         fprintf(stderr, "warning: cannot tell which restore points are damaged: %s\n", cause.text);
     else if (source->damage.is_damaged)

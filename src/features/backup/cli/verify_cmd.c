@@ -156,7 +156,7 @@ static int verify_catalog(struct backup_source *s, bool shallow)
            t.indexes, t.objects, backup_bytes_format(t.bytes, size), t.rows, t.entries);
     if (result == ARCHIVE_OK && (result = catalog_check_newest(c, &error)) != ARCHIVE_OK)
         puts(error.text);
-    bool has_changed = s->damage.is_damaged && !shallow;
+    bool has_changed = s->damage.is_damaged;
     bool failed =
         rehearse_restores(s, shallow, t.problems, &has_changed) > 0 || result != ARCHIVE_OK;
     fflush(stdout);

@@ -378,7 +378,7 @@ static enum archive_result survey(struct index_job *j)
     enum archive_result result = dispute_check(&j->archive, &j->error);
     if (result == ARCHIVE_FAILED) return result;
     j->disputed = result == ARCHIVE_REFUSED;
-    result = damage_read(&j->archive, &j->losses.record, &j->error);
+    result = losses_read(j, &j->error);
     return result == ARCHIVE_OK && j->checks_end ? catalog_check_end(j->catalog, &j->error)
                                                  : result;
 }
@@ -386,7 +386,7 @@ static enum archive_result survey(struct index_job *j)
 /* The claim ends the evidence that the archive was emptied, so the record comes first. */
 static enum archive_result claim(struct index_job *j)
 {
-    enum archive_result result = damage_read(&j->archive, &j->losses.record, &j->error);
+    enum archive_result result = losses_read(j, &j->error);
     if (result == ARCHIVE_OK) result = losses_record(j, &j->error);
     return result == ARCHIVE_OK ? catalog_succeed(j->catalog, j->owner, j->now_ms, &j->error)
                                 : result;

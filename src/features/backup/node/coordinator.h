@@ -243,6 +243,8 @@ void losses_prepare(struct backup_coordinator *c);
 /* Stores the losses that the record lacks. After a failure, the next call tries again. It runs in
  * the index job. */
 enum archive_result losses_record(struct index_job *j, struct object_error *error);
+/* Reads the record again, on a pool thread. */
+enum archive_result losses_read(struct index_job *j, struct object_error *error);
 /* Describes the losses that the operator has not accepted, or leaves `text` as it is. */
 void losses_describe(const struct backup_coordinator *c, char text[BACKUP_ERROR_BYTES]);
 

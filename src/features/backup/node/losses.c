@@ -61,6 +61,13 @@ static bool lacks_failure(const struct loss_job *l)
     return l->failures.found_ms && l->record.checks < l->failures.count;
 }
 
+enum archive_result losses_read(struct index_job *j, struct object_error *error)
+{
+    enum archive_result result = damage_read(&j->archive, &j->losses.record, error);
+    if (result == ARCHIVE_OK) damage_assume_worst(&j->losses.record, j->catalog);
+    return result;
+}
+
 enum archive_result losses_record(struct index_job *j, struct object_error *error)
 {
     struct loss_job *l = &j->losses;
@@ -68,9 +75,10 @@ enum archive_result losses_record(struct index_job *j, struct object_error *erro
     if (status.restorable_ms < l->known_ms || (!status.last_index && l->was_claimed))
         l->unrecorded_ms = j->now_ms;
     l->known_ms = status.restorable_ms;
+    l->is_unwritten |= l->record.is_damaged;
     if (!l->unrecorded_ms && !l->is_unwritten && !lacks_failure(l)) return ARCHIVE_OK;
     l->is_unwritten = true;
-    if (damage_read(&j->archive, &l->record, error) != ARCHIVE_OK) return ARCHIVE_FAILED;
+    if (losses_read(j, error) != ARCHIVE_OK) return ARCHIVE_FAILED;
     if (lacks_failure(l)) mark_failed_fulls(j->catalog, l);
     if (l->unrecorded_ms) l->record.lost_ms = l->unrecorded_ms, l->record.is_accepted = false;
     if (damage_write(j->catalog, &l->record, error) != ARCHIVE_OK) return ARCHIVE_FAILED;

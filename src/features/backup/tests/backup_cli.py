@@ -95,13 +95,14 @@ def check_damaged_record(env, target, key, backup_id):
     """A verification replaces a record of losses that has a flipped bit."""
     copy = target + "-flipped"
     shutil.copytree(target, copy)
-    lost = min(pathlib.Path(copy, backup_id).glob("data/*"))
-    lost.rename(aside := pathlib.Path(env.dir, "lost-object"))
+    lost = pathlib.Path(copy, backup_id, "data")
+    lost.rename(aside := pathlib.Path(env.dir, "lost-data"))
     run(backup(env, "verify", "--from", copy, *key))
     aside.rename(lost)
     (record,) = pathlib.Path(copy, backup_id, "damage").iterdir()
     record.write_bytes(record.read_bytes()[:-1] + bytes([record.read_bytes()[-1] ^ 1]))
-    expect("record is damaged too" in run(backup(env, "list", "--from", copy)).stderr)
+    done = run(backup(env, "list", "--from", copy))
+    expect("record is damaged too" in done.stderr and "Restorable" not in done.stdout, done)
     run(backup(env, "verify", "--from", copy, *key), check=True)
     expect(not run(backup(env, "list", "--from", copy)).stderr)
 

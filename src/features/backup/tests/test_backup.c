@@ -1291,6 +1291,28 @@ TEST(damage_that_a_verification_has_recorded_starts_a_full_backup)
     stop(&t);
 }
 
+TEST(a_damaged_record_of_losses_may_have_marked_every_full_backup, CI)
+{
+    struct fixture t;
+    struct archive_damage damage = {0};
+    start(&t, 1, 1, 1);
+    write_keys(&t, 1), write_keys(&t, 1);
+    expect_continuous(&t);
+    struct catalog *catalog = load(&t);
+    assert_true(damage_mark(&damage, coordinator_view(node_of(&t))->restorable.id, t.moment[0].ms));
+    assert_int_equal(damage_write(catalog, &damage, &(struct object_error){0}), ARCHIVE_OK);
+    damage_last(&t, "damage", false);
+    AWAIT(&t, status(&t)->fulls == 2 && status(&t)->state == BACKUP_RUNNING);
+    cluster_run(&t.c, 10'000);
+    assert_int_equal(status(&t)->fulls, 2);
+    assert_false(is_listed(&t, t.moment[1].ms));
+    assert_true(is_listed(&t, status(&t)->point_ms));
+    assert_non_null(strstr(status(&t)->error, "have failed a check"));
+    damage_deinit(&damage);
+    catalog_free(catalog);
+    stop(&t);
+}
+
 TEST(an_emptied_target_is_reported_for_good_also_if_all_nodes_were_down)
 {
     for (int restarts = 0; restarts < 2; restarts++) {
