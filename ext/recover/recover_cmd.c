@@ -61,6 +61,7 @@ struct recover {
     bool has_majority;      /* The nodes could serve without a recovery. */
     bool is_set_back;       /* The disks have lost writes that the backup has. */
     bool has_two_histories; /* They have also had other writes since, and are left out. */
+    bool lacks_link;        /* as in recovery_lacks_link */
     struct recovery_plan plan;
     struct progress_bar bar;
     char error[REPLAY_ERROR_MAX];
@@ -106,14 +107,18 @@ static uint64_t newest_survivor_ts(const struct recover_survey *s)
 
 /* A survivor that only lags also lacks entries and coordinators. It takes a majority, a later
  * entry, or a dispute that the cluster has opened after its restart, to show that the disks were
- * set back. */
+ * set back. A coordinator that takes over after a gap in the log begins a full backup. */
 static void compare_with_backup(struct recover *r, enum recover_majority majority)
 {
     const struct recover_survey *s = &r->survey;
     int64_t point_ms = r->backup.catalog ? catalog_status(r->backup.catalog).restorable_ms : 0;
     if (!point_ms) return;
     struct recovery_input input = {s->survivors, s->count, r->backup.catalog};
-    bool has_restarted = is_fenced(r) && is_disputed(r);
+    struct catalog_status status = catalog_status(r->backup.catalog);
+    r->lacks_link = recovery_lacks_link(&input);
+    bool has_gone_on = r->lacks_link && !status.pending_full && !status.needs_full &&
+                       newest_survivor_ts(s) > archive_ts_of_ms(point_ms);
+    bool has_restarted = is_fenced(r) && (has_gone_on || is_disputed(r));
     r->has_majority = majority != MAJORITY_LOST;
     r->is_set_back = has_restarted || ((majority == MAJORITY_ON_DISKS || !r->has_majority) &&
                                        recovery_backup_is_ahead(&input, r->has_majority));
@@ -384,6 +389,9 @@ static void print_loss(const struct recover *r)
         printf("No log shows that the later writes in %s continue the backup, so its disk may have "
                "been set back.\nTo use that history instead, add --without-backup.\n",
                plan->unlinked->survivor->name);
+    else if (r->lacks_link && !r->has_two_histories)
+        puts("No log reaches back to the backup. If the disks were set back, it has writes that "
+             "they lack,\nso keep its folder until you have checked your data.");
     if (plan->limit == RECOVERY_UNPROVEN)
         printf("Some slots have data up to %s, but %s.\nWith --mix-times that data is kept, "
                "although earlier writes may be missing.\n",
@@ -538,6 +546,7 @@ static bool is_same_file(const char *a, const char *b)
 static int make_plan(struct recover *r, int dir_count, char **dirs)
 {
     r->survey.options = &r->node;
+    r->survey.skips_unreadable_lanes = r->accept_damage || r->salvage;
     int status = recover_survey_add(&r->survey, r->node.data_dir, r->lock);
     for (int i = 0; status == EXIT_DONE && i < dir_count; i++)
         if (!is_same_file(dirs[i], r->node.data_dir))
@@ -884,8 +893,8 @@ static int cmd_recover(int argc, char **argv)
                  "that preceded those of other groups. --mix-times=no gives up the later writes "
                  "instead. Default: no, if a backup limits that loss to 10 s; otherwise refuse."},
         {"accept-damage", OPTION_FLAG, &r.accept_damage,
-         .help = "Use what is left of a DIR that is incomplete or damaged, even if its later "
-                 "writes cannot be joined to an older source."},
+         .help = "Use what is left of a DIR that is incomplete or damaged, even without a lane, "
+                 "or if its later writes cannot be joined to an older source."},
         {"without-backup", OPTION_FLAG, &r.without_backup, .help = "Use only the directories."},
         {"backup-id", OPTION_TEXT, &r.backup_id, .value = "ID",
          .help = "The backup to use. Default: the one that the survivors have recorded."},

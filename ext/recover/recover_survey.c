@@ -26,7 +26,8 @@ struct directory {
     struct identity identity;
     char path[PATH_MAX];
     bool is_copy;      /* It is not this host's. */
-    bool is_blocked;   /* A lane without replicas keeps its host from starting. */
+    bool is_blocked;   /* Another lane may keep its host from starting. */
+    bool is_lane;      /* Its host has others. */
     char damage[1024]; /* why its node cannot start, or empty */
 };
 
@@ -113,6 +114,22 @@ static int identify(struct directory *d, struct bytes rows)
     return fail_without_identity(d);
 }
 
+static int on_unreadable(const struct recover_survey *s, struct directory *d, const char *error)
+{
+    if (!d->is_lane || !s->skips_unreadable_lanes)
+        return cli_fail(
+            "cannot read '%s': %s\nIf it is a copy, copy the directory again. To recover "
+            "without it, %s.",
+            d->path, error,
+            d->is_lane
+                ? "add --accept-damage, which keeps the other lanes"
+                : "leave it out; if it is this host's, first run `synod recover --set-aside`");
+    printf("LEFT OUT: %s, which cannot be read: %s\n", d->path, error);
+    (void)snprintf(d->damage, sizeof d->damage, "%s", error);
+    d->identity.bootstrapped = false;
+    return EXIT_DONE;
+}
+
 /* With `has_sibling`, another lane of the same host has been read. Its cluster and the newest map
  * stand in for this lane's own files. Clears d->identity.bootstrapped if the lane is of no use. */
 static int read_directory(struct recover_survey *s, struct directory *d, bool has_sibling)
@@ -139,12 +156,7 @@ static int read_directory(struct recover_survey *s, struct directory *d, bool ha
     if (store.verdict == DIRECTORY_DAMAGED) strcpy(d->damage, error);
     v->may_have_forgotten = d->identity.rolled_back || d->damage[0];
     v->engine = store.engine;
-    if (!v->engine || !survivor_open(v, error, sizeof error))
-        return cli_fail(
-            "cannot read '%s': %s\nIf it is a copy, copy the directory again. To recover "
-            "without it, leave it out; if it is this host's, first run `synod recover "
-            "--set-aside`.",
-            d->path, error);
+    if (!v->engine || !survivor_open(v, error, sizeof error)) return on_unreadable(s, d, error);
     if (!d->identity.node && !v->count) {
         printf("LEFT OUT: %s, which has neither `identity` nor a replica.\n", d->path);
         d->identity.bootstrapped = false;
@@ -182,6 +194,7 @@ static int add_lane(struct recover_survey *s, const char *dir, unsigned lane, st
         host = d->own_host = host_new(
             &(struct host_options){.data_dir = d->path, .read_only = true, .backend = HOST_EPOLL},
             error, sizeof error);
+    d->is_lane = lanes_exist(dir);
     d->survivor.name = d->path;
     d->survivor.io = host ? host_io(host) : NULL;
     enum identity_result identity =
@@ -193,7 +206,7 @@ static int add_lane(struct recover_survey *s, const char *dir, unsigned lane, st
         status = fail_without_identity(d);
     else if (d->identity.bootstrapped)
         status = read_directory(s, d, has_sibling);
-    *blocks_host |= d->damage[0] && !d->survivor.count;
+    *blocks_host |= d->damage[0];
     if (status != EXIT_DONE || !d->identity.bootstrapped) return directory_free(d), status;
     ARRAY_RESERVE(s->survivors, s->capacity, s->count + 1);
     s->survivors[s->count++] = &d->survivor;

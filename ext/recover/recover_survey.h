@@ -16,6 +16,7 @@ struct recover_survey {
     struct buf map;   /* as from map_file_read; empty if no survivor has a map */
     struct ring_settings settings;
     struct probes *probes;
+    bool skips_unreadable_lanes;
 };
 
 /* Locks and reads a host's data directory with its lanes. `host` is the one that has locked the

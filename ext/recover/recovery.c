@@ -238,6 +238,27 @@ bool recovery_backup_is_ahead(const struct recovery_input *in, bool is_majority)
     return false;
 }
 
+static bool lacks_link(const struct recovery_input *in, uint16_t slot)
+{
+    struct catalog_span archived = catalog_span_at(in->catalog, slot);
+    bool is_later = false;
+    for (size_t i = 0; archived.position && i < in->survivor_count; i++)
+        for (uint32_t k = 0; k < in->survivors[i]->count; k++) {
+            struct choice c = {&in->survivors[i]->replica[k]};
+            if (!survivor_span_of(c.log, slot, &c.span)) continue;
+            if (log_continues(&c, archived.shipped_ts)) return false;
+            is_later |= has_chosen_after(&c, archived.shipped_ts);
+        }
+    return is_later;
+}
+
+bool recovery_lacks_link(const struct recovery_input *in)
+{
+    for (uint16_t slot = 0; slot < ARCHIVE_SLOTS; slot = catalog_span_at(in->catalog, slot).slot_hi)
+        if (lacks_link(in, slot)) return true;
+    return false;
+}
+
 /* ---- the cut ---- */
 
 /* Moves the cut back to the last millisecond that ends at or before `ts`. */

@@ -91,6 +91,10 @@ struct recovery_plan {
  * also have a later entry that was chosen. */
 bool recovery_backup_is_ahead(const struct recovery_input *input, bool is_majority);
 
+/* Returns true if a survivor has chosen entries after the backup's last one, but no log has that
+ * one, as after a long outage of the backup. The two may then be of different histories. */
+bool recovery_lacks_link(const struct recovery_input *input);
+
 /* Returns what recovery_plan.other_history would be. */
 const struct survivor_replica *recovery_other_history(const struct recovery_input *input);
 

@@ -176,6 +176,20 @@ def a_lane_without_replicas_needs_no_identity(env):
     expect("Recovered 101 keys" in (output := recover(n)), output)
 
 
+@scenario(limit=120, backends=EPOLL, tag="slow", real_timers=True)
+def a_lane_without_a_store_can_be_left_out(env):
+    c = env.cluster(nodes=1, groups=1, cores=2, log_mib=8)
+    c.target = []
+    (n,) = c.nodes
+    c.wait_ready([n.start()], seconds=60)
+    until(60, "both lanes have joined", lambda: len(n.status()["nodes"]) == 2 and os.path.exists(f"{n.dir}/lane-1/ring"))
+    write(n, "k")
+    n.kill()
+    shutil.rmtree(f"{n.dir}/lane-1/engine")
+    refuses(n, "add --accept-damage")
+    expect("LEFT OUT" in (output := recover(n, "--accept-damage")) and "Recovered 101 keys" in output, output)
+
+
 def recovers_a_busy_bank(env, survivors, backup, **layout):
     c = seeded(env, backup, **layout)
     with Ledger(c, tellers=6, pause=0) as ledger:
@@ -598,6 +612,32 @@ def the_backup_is_offered_after_all_disks_were_set_back(env):
     recover(first, "--dry-run", "--without-backup", "--mix-times")
     recover(first, "--backup-until", "latest")
     expect(count(serve(first), "lost") == 100 and count(first, "other") == 0)
+
+
+@scenario(limit=180, backends=EPOLL, tag="slow", real_timers=True)
+def a_set_back_disk_is_noticed_although_its_log_no_longer_reaches_the_backup(env):
+    c = seeded(env, nodes=1, groups=1)
+    (n,) = c.nodes
+    n.extra += ["--backup-log-limit", "16mb"]
+    wait_point(c)
+    n.kill()
+    shutil.copytree(n.dir, f"{n.dir}-snapshot")
+    write(serve(n), "first")
+    wait_point(c)
+    lose(c, n)
+    os.rename(f"{n.dir}-snapshot", n.dir)
+    mend = cut_backup(env)
+    pathlib.Path(env.dir, "backup").touch()
+    write(serve(n), "second")
+    for i in range(150):
+        expect(n.do("SET", f"fill{i % 8}", os.urandom(1 << 20)) == b"OK")
+    until(90, "the node cuts its log", lambda: len(list(pathlib.Path(n.dir).glob("log-*"))) <= 6)
+    n.kill()
+    os.unlink(f"{env.dir}/backup")
+    mend()
+    refuses(n, "--backup-until latest", "--salvage")
+    recover(n, "--backup-until", "latest")
+    expect(count(serve(n), "first") == 100 and count(n, "second") == 0)
 
 
 @scenario(limit=600, backends=EPOLL, tag="slow", real_timers=True)
