@@ -4,6 +4,7 @@
 #include "cluster.h"
 
 #include "base/prng.h"
+#include "node/core/hosts.h"
 #include "node/wire/identity.h"
 #include "ring/ring.h"
 
@@ -194,6 +195,25 @@ TEST(a_host_that_is_set_back_to_when_it_was_alone_serves_no_old_data, CI)
         client_check(client_open(&c, 1), "GET k", "$3\r\nnew\r\n");
         cluster_deinit(&c);
     }
+}
+
+TEST(a_lone_host_does_not_wait_for_a_host_that_it_has_let_join)
+{
+    struct cluster c;
+    cluster_init(&c, 1, 1, 1);
+    c.member[0].config.seeds.wait_ms = 0;
+    cluster_kill(&c, 0);
+    cluster_start(&c, 0);
+    cluster_prepare_join(&c, 1, 0, false);
+    cluster_start(&c, 1);
+    for (int ms = 0; ms < 1500 && hosts_is_alone(c.member[0].node); ms++) cluster_run(&c, 1);
+    assert_false(hosts_is_alone(c.member[0].node));
+    cluster_kill(&c, 1);
+    struct client *k = client_open(&c, 0);
+    client_sendf(k, "SET k 1");
+    cluster_run(&c, 2500);
+    assert_true(bytes_equal(buf_bytes(&k->got), BYTES("+OK\r\n")));
+    cluster_deinit(&c);
 }
 
 /* A silent fourth seed prolongs the rounds of the second. The others therefore dial it as members

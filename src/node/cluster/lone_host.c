@@ -29,10 +29,12 @@ static uint64_t wait_for_lane_zero(const struct node *n)
     return wait_ns;
 }
 
-/* A peer that has dialled sends its map only if it has admitted this node. */
+/* A peer that has dialled sends its map only if it has admitted this node. A host that this one
+ * finds in its own log, or lets join meanwhile, is no sign of a disk that was set back. */
 static uint64_t wait_for_peers(struct node *n)
 {
-    bool is_dialled = n->cluster.handshake.count || !(hosts_is_alone(n) || ring_is_confirmed(n));
+    bool is_in_doubt = n->cluster.lone_host.has_met_stranger && !hosts_is_alone(n);
+    bool is_dialled = n->cluster.handshake.count || (is_in_doubt && !ring_is_confirmed(n));
     return u64_max(is_dialled ? PEER_HANDSHAKE_NS : 0, wait_for_lane_zero(n));
 }
 

@@ -103,6 +103,7 @@ static struct peer *add_unmapped_peer(struct node *n, const struct wire_hello *h
     if (h->node > NODE_POSITIONS && h->receiver_disk != n->identity.disk) return NULL;
     if (n->nodes.peer[position]) peer_free(n->nodes.peer[position]);
     struct peer *p = peer_new(n, h->node);
+    n->cluster.lone_host.has_met_stranger = true;
     copy_text(p->address, sizeof p->address, h->peer);
     return p;
 }

@@ -82,6 +82,7 @@ struct cluster_state {
     struct lone_host {
         uint64_t wait_ns; /* 0 unless the node waits */
         uint64_t listened_ns, looked_at;
+        bool has_met_stranger; /* a node has dialled that was not in the cluster map */
     } lone_host;
     struct availability availability;
 };
