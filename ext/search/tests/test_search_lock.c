@@ -677,3 +677,34 @@ TEST(a_write_during_a_long_search_cannot_keep_a_key_that_the_search_leaves_out)
     slow_cluster = NULL;
     cluster_deinit(&c);
 }
+
+/* ---- the order of searches and expiry ---- */
+
+/* Sets the latency between the leaders of two groups, in both directions. */
+static void set_distance(struct cluster *c, uint32_t group, uint32_t other, uint64_t ms)
+{
+    uint32_t a = cluster_leader(c, group), b = cluster_leader(c, other);
+    world_link(c->w, a, b)->latency_ns = world_link(c->w, b, a)->latency_ns = ms * NS_MS;
+}
+
+/* A key expires every 2 ms, and near searches run without a pause. */
+TEST(a_distant_search_does_not_starve_beside_near_searches_and_continuous_expiry, CI)
+{
+    enum { KEYS = 300, CLIENTS = 2 };
+    struct cluster c;
+    struct client *near[CLIENTS];
+    cluster_init(&c, GROUPS, GROUPS, 1);
+    struct client *k = create_index(&c), *distant = client_open(&c, cluster_leader(&c, 1));
+    for (int i = 0; i < KEYS; i++) client_sendf(k, "HSET d:{a}%d t x", i);
+    for (int i = 0; i < KEYS; i++) client_expect(k, ":1\r\n");
+    for (int i = 0; i < KEYS; i++) client_sendf(k, "PEXPIRE d:{a}%d %d", i, 50 + 2 * i);
+    for (int i = 0; i < KEYS; i++) client_expect(k, ":1\r\n");
+    set_distance(&c, 1, 3, 20);
+    for (int i = 0; i < CLIENTS; i++)
+        client_sendf(near[i] = client_open(&c, cluster_leader(&c, 0)), COUNT);
+    search_without_pause(&c, near, CLIENTS, 60);
+    client_sendf(distant, COUNT);
+    search_without_pause(&c, near, CLIENTS, 400);
+    assert_true(distant->got.size > 0 && distant->got.data[0] == '*');
+    cluster_deinit(&c);
+}
