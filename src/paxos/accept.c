@@ -509,7 +509,7 @@ void follower_on_accept(struct step_ctx *t, const struct paxos_message *m)
         px->stats.malformed += 1;
         return;
     }
-    if (!follow_ballot(t, m)) return;
+    if (!follow_ballot(t, m) || !doubt_admits(t, m->ballot)) return;
 
     follower_commit(t, m->chosen);
     for (uint32_t k = 0; k < m->entry_count; k++) accept_entry(t, &m->entries[k], m->chosen);

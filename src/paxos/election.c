@@ -81,10 +81,7 @@ void election_follow(struct step_ctx *t, const struct paxos_message *m, paxos_ba
     px->campaign_at = UINT64_MAX;
     px->attempts = 0;
     /* Only an ACCEPT shows where the leader's log ends, and an idle leader sends none (P22). */
-    if (px->doubt_until && px->leader != leader && m->type != PAXOS_ACCEPT)
-        paxos_send(t, leader, 0,
-                   (struct paxos_message){
-                       .type = PAXOS_FETCH, .position = px->chosen + 1, .chosen = px->chosen});
+    if (px->doubt_until && px->leader != leader && m->type != PAXOS_ACCEPT) doubt_fetch(t, leader);
     role_set(t, PAXOS_FOLLOWER, leader);
 }
 
@@ -450,7 +447,7 @@ void election_reject(struct step_ctx *t, const struct paxos_message *m, uint8_t 
     if (px->role == PAXOS_LEADER) flags |= PAXOS_F_LEADER;
     paxos_send(t, m->from, paxos_reply_lsn(px),
                (struct paxos_message){.type = PAXOS_NACK,
-                                      .flags = flags,
+                                      .flags = flags | doubt_flag(t),
                                       .ballot = m->ballot,
                                       .promised = px->promised,
                                       .position = px->chosen,

@@ -118,6 +118,11 @@ struct paxos {
      * that ended, or 0. */
     uint64_t led_until;
     uint64_t doubt_until; /* see paxos_doubt_log; 0 once the log is known to be complete */
+    struct paxos_report { /* the promise that member i has last reported meanwhile (doubt.c) */
+        paxos_ballot promised;
+        uint16_t replica; /* 0 if there is no report */
+        bool doubts;
+    } report[PAXOS_MEMBERS_MAX];
     uint64_t lsn, synced;
     /* During crash recovery, the highest log index known to be committed. Afterwards, the commit
      * index that was last written to the log as a hint for recovery. */
@@ -310,6 +315,13 @@ bool history_continues_with(const struct paxos *px, const struct paxos_entry *e)
 uint64_t history_digest(const struct paxos *px);
 /* Returns false if a member's digest at `position` differs from that of this leader's log. */
 bool history_matches(const struct paxos *px, uint64_t position, uint64_t digest);
+
+/* ---- doubt.c: following a leader after a power cut ---- */
+/* Returns true if this replica may answer the leader at `ballot`. Otherwise asks the voters. */
+[[nodiscard]] bool doubt_admits(struct step_ctx *t, paxos_ballot ballot);
+void doubt_on_report(struct step_ctx *t, const struct paxos_message *m);
+/* Makes the leader send an ACCEPT, even if it is idle. */
+void doubt_fetch(struct step_ctx *t, uint16_t leader);
 
 /* ---- read.c: linearizable reads, by leader lease or by quorum confirmation ---- */
 uint64_t read_support_end(const struct paxos *px);

@@ -1,4 +1,4 @@
-paxos_sources = files('accept.c', 'catchup.c', 'config.c', 'distance.c', 'election.c', 'history.c', 'lease.c', 'msg.c', 'paxos.c', 'read.c', 'log_window.c')
+paxos_sources = files('accept.c', 'catchup.c', 'config.c', 'distance.c', 'doubt.c', 'election.c', 'history.c', 'lease.c', 'msg.c', 'paxos.c', 'read.c', 'log_window.c')
 
 paxos = static_library('synod_paxos', paxos_sources, include_directories: inc, dependencies: base_dep)
 paxos_dep = declare_dependency(link_with: paxos, include_directories: inc, dependencies: base_dep)

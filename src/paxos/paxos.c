@@ -430,6 +430,7 @@ static void step_message(struct step_ctx *t, const struct paxos_message *m)
         holder != px->opt.replica)
         px->released = px->promised;
     election_release_old_ballot(t, m);
+    if (m->type == PAXOS_NACK || m->type == PAXOS_PREVOTE_OK) doubt_on_report(t, m);
     switch (m->type) {
     case PAXOS_PREVOTE: election_on_prevote(t, m); break;
     case PAXOS_PREVOTE_OK: election_on_prevote_ok(t, m); break;

@@ -197,7 +197,7 @@ enum {
     /* Flag on a catch-up (LEARN) message: the log entries after these are already being sent, so
      * the receiver need not request them. */
     PAXOS_F_STREAM = 16,
-    /* On PREVOTE_OK and PROMISE: the sender may have forgotten entries (paxos_doubt_log). */
+    /* On PREVOTE_OK, PROMISE and NACK: the sender may have forgotten entries (paxos_doubt_log). */
     PAXOS_F_DOUBT = 32,
     PAXOS_F_MORE = 64, /* On ACCEPT: the leader has entries after these. */
     /* On NACK: the sender has a leader, and the receiver's history is another one (rule P23). */
@@ -530,6 +530,8 @@ bool paxos_was_led(const struct paxos *px);
 uint64_t paxos_next_position(const struct paxos *px);
 uint16_t paxos_leader(const struct paxos *px); /* replica id of the known leader, or 0 */
 paxos_ballot paxos_promised(const struct paxos *px);
+/* The same, for paxos_is_confirmed_by; 0 if the replica may have forgotten a higher one. */
+paxos_ballot paxos_confirms(const struct paxos *px, uint64_t now);
 uint64_t paxos_chosen(const struct paxos *px);
 /* Returns the highest position that any replica is known to have chosen. */
 uint64_t paxos_known_chosen(const struct paxos *px);

@@ -145,6 +145,7 @@ void read_on_confirm(struct step_ctx *t, const struct paxos_message *m)
         return;
     }
     election_follow(t, m, m->ballot);
+    if (!doubt_admits(t, m->ballot)) return;
     paxos_send(t, m->from, px->promise_lsn > px->synced ? px->promise_lsn : 0,
                (struct paxos_message){.type = PAXOS_CONFIRMED,
                                       .ballot = m->ballot,

@@ -126,6 +126,34 @@ TEST(a_node_that_has_caught_up_after_a_power_cut_does_not_delay_a_failover)
     }
 }
 
+/* The paused leader's clock stands still, so it does not know that it may have been replaced. */
+TEST(after_a_power_cut_a_node_does_not_support_a_leader_that_it_has_replaced, CI)
+{
+    struct cluster c;
+    start(&c);
+    uint32_t paused = cluster_leader(&c, 0), forgets = (paused + 1) % 3, holds = (paused + 2) % 3;
+    client_check(client_open(&c, paused), "SET k old", OK);
+    cluster_run(&c, 1000);
+    world_pause_with_clock(c.w, paused, 3600 * SECOND);
+    cluster_copy_disk(&c, forgets);
+    client_check(client_open(&c, holds), "SET k new", OK);
+    cluster_kill(&c, holds);
+    cut_power(&c, forgets);
+    cluster_restore_disk(&c, forgets);
+    cluster_start(&c, forgets);
+    world_resume(c.w, paused);
+    struct client *k[] = {client_open(&c, paused), client_open(&c, forgets),
+                          client_open(&c, paused)};
+    for (size_t i = 0; i < COUNT_OF(k); i++) client_sendf(k[i], i < 2 ? "GET k" : "SET other v");
+    cluster_run(&c, 4000);
+    for (size_t i = 0; i < COUNT_OF(k); i++)
+        assert_true(!k[i]->got.size || k[i]->got.data[0] == '-');
+    cluster_start(&c, holds);
+    cluster_run(&c, 3000);
+    for (uint32_t i = 0; i < 3; i++) client_check(client_open(&c, i), "GET k", "$3\r\nnew\r\n");
+    cluster_deinit(&c);
+}
+
 TEST(a_crash_of_the_process_alone_causes_no_wait)
 {
     struct cluster c;

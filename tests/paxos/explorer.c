@@ -551,7 +551,7 @@ static void boot(struct xreplica *r, uint16_t id, bool fresh)
     paxos_start(&r->px, local_now(), 0, 0, &sink);
     r->px.campaign_at = UINT64_MAX;
     if (r->doubts) paxos_doubt_log(&r->px, UINT64_MAX);
-    r->px.highest_seen = r->px.promised; /* The model has few rounds, and forgets no promise. */
+    r->px.highest_seen = r->px.promised; /* The model has few rounds, and reuses none. */
     if (r->px.promised < r->disk_promised) violate("a promise was lost in a restart");
 }
 
@@ -562,7 +562,8 @@ static void do_crash(struct xreplica *r, uint32_t keep)
     boot(r, (uint16_t)(r - w->r + 1), false);
 }
 
-/* The disk keeps only the entries up to `last`. The connections end with the machine. */
+/* The disk keeps only the entries up to `last`. A replica that waits also loses its later promises
+ * to others. The connections end with the machine. */
 static void do_lose(struct xreplica *r, uint64_t last)
 {
     uint16_t id = (uint16_t)(r - w->r + 1);
@@ -573,6 +574,9 @@ static void do_lose(struct xreplica *r, uint64_t last)
     memset(&r->disk_entry[last + 1], 0, (POSITIONS - last - 1) * sizeof *r->disk_entry);
     r->disk_hint = u64_min(r->disk_hint, last);
     r->doubts = !bound.impatient;
+    if (r->doubts) r->disk_promised = r->disk_own;
+    for (uint64_t p = 1; p <= last; p++)
+        r->disk_promised = u64_max(r->disk_promised, r->disk_entry[p].ballot);
     do_crash(r, 0);
 }
 
@@ -640,6 +644,8 @@ static uint64_t *put_machine(uint64_t *to, const struct paxos *px)
     memcpy(to, field, sizeof field);
     to += sizeof field / sizeof *field;
     if (bound.losses) *to++ = px->doubt_until, *to++ = px->votes & px->doubts, *to++ = px->forked;
+    for (int i = 0; px->doubt_until && i < N; i++)
+        *to++ = px->report[i].replica ? px->report[i].promised * 2 + px->report[i].doubts + 1 : 0;
     for (int i = 0; bound.impatient && i < N; i++)
         *to++ = px->foreign[i].replica * 2u + px->foreign[i].has_entry;
     if (bound.impatient) *to++ = px->backed_ballot >= px->promised ? px->backed_ballot : 0;
@@ -851,8 +857,9 @@ static void do_beat(struct xreplica *r, uint16_t to)
 static void do_read(const struct xreplica *r)
 {
     w->reads += 1;
-    w->read =
-        (struct xread){.served = w->served, .from = r->px.opt.replica, .promised = r->px.promised};
+    w->read = (struct xread){.served = w->served,
+                             .from = r->px.opt.replica,
+                             .promised = paxos_confirms(&r->px, local_now())};
     for (uint64_t p = 1; p < POSITIONS; p++)
         if (w->truth[p]) w->read.floor = p;
 }

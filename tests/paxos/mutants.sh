@@ -51,6 +51,7 @@ expect_detected non_member_mark env "$unit" reconfig
 expect_detected unmarked_support "$members" --leases --ballots 3 --beats 4 --walks 300000
 expect_detected resign_with_later_chosen "$explorer" $search --data 0 --handovers 1
 expect_detected doubt_ignored "$explorer" --losses 1 --crashes 0 --dups 0 --fetches 0
+expect_detected doubt_trusts_leader "$explorer" --losses 1 --crashes 0 --dups 0 --fetches 0
 expect_detected doubt_ends_early env "$unit" trace
 expect_detected ignore_turn env "$unit" trace
 expect_detected shun_for_good env "$unit" trace

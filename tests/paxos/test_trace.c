@@ -1294,6 +1294,7 @@ TEST(doubt_ends_with_the_last_entry_of_a_leader)
     node_recv(&n, COMMIT(.from = 2, .ballot = B(1, 2)));
     EXPECT_TRACE(&n, "send 1->2 fetch at=1\n"
                      "role follower leader=2\n");
+    node_recv(&n, NACK(.from = 3, .ballot = B(1, 1), .promised = B(1, 2)));
     node_recv(
         &n, ACCEPT(.from = 2, .ballot = B(1, 2), .flags = PAXOS_F_MORE, ENTRIES(NOOP(1, B(1, 2)))));
     node_recv(&n, ACCEPT(.from = 2, .ballot = B(1, 2), .position = 2));
@@ -1301,6 +1302,23 @@ TEST(doubt_ends_with_the_last_entry_of_a_leader)
     node_recv(
         &n, ACCEPT(.from = 2, .ballot = B(1, 2), .position = 1, ENTRIES(E(2, B(1, 2), 'A', 0, 0))));
     assert_false(n.px.doubt_until);
+    node_end(&n);
+}
+
+/* Replica 3 may have been elected with a promise that replica 1 has forgotten. */
+TEST(a_doubting_replica_supports_a_leader_only_if_the_others_have_promised_no_more)
+{
+    NODE(n, .id = 1, .replicas = 3);
+    paxos_doubt_log(&n.px, UINT64_MAX);
+    for (int i = 0; i < 2; i++) {
+        node_recv(&n, ACCEPT(.from = 2, .ballot = B(1, 2), ENTRIES(NOOP(1, B(1, 2)))));
+        node_recv(&n, CONFIRM(.from = 2, .ballot = B(1, 2), .seq = 1));
+        node_sync(&n);
+        assert_true(n.px.last == 0 && paxos_confirms(&n.px, n.now) == 0);
+        node_recv(&n, NACK(.from = 3, .ballot = B(1, 1), .promised = B(2, 3)));
+    }
+    node_recv(&n, ACCEPT(.from = 2, .ballot = B(3, 2), ENTRIES(NOOP(1, B(3, 2)))));
+    assert_true(n.px.last == 1 && paxos_confirms(&n.px, n.now) == B(3, 2));
     node_end(&n);
 }
 

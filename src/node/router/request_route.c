@@ -64,7 +64,7 @@ bool request_forward(struct request *r, struct group *g)
     if (node_cluster_version(n) < CLUSTER_VERSION_PROMISED)
         w.caller.is_woken = false;
     else if (g->px)
-        w.promised = paxos_promised(g->px);
+        w.promised = paxos_confirms(g->px, g->node->now);
     begin_attempt(r, g, &w);
     if (r->wait.replicas) {
         wait_arguments(r, v, text);
