@@ -26,6 +26,7 @@ struct loss {
     int64_t needed_ms; /* An earlier restore point cannot supply any of the keys. */
     uint64_t progress_ms;
     char last_error[300];
+    bool has_warned_of_disk;
 };
 
 static void print_name(struct bytes name)
@@ -120,6 +121,17 @@ static int64_t info_number(struct client *c, const char *section, const char *fi
     return text[0] ? strtoll(text, NULL, 10) : -1;
 }
 
+/* A damaged file is replaced by a flush, which needs free space. */
+static void note_full_disk(struct loss *l, const char *address)
+{
+    (void)snprintf(l->last_error, sizeof l->last_error,
+                   "the node at %s needs free disk space to replace its damaged files", address);
+    if (l->has_warned_of_disk) return;
+    l->has_warned_of_disk = true;
+    fflush(stdout);
+    fprintf(stderr, "warning: %s; enlarge the disk, or delete other files\n", l->last_error);
+}
+
 /* Takes the steps on one node. Sets *is_damaged unless the node is intact. */
 static int visit_node(struct loss *l, const char *address, bool applies, bool *is_busy,
                       bool *is_damaged)
@@ -138,8 +150,11 @@ static int visit_node(struct loss *l, const char *address, bool applies, bool *i
         status = take_steps(l, c, applies, first, end, is_busy);
     }
     *is_busy |= !c;
-    *is_damaged |= !c || info_number(c, "everything", "engine_files_damaged") ||
-                   info_number(c, "everything", "replicas_to_rebuild");
+    bool has_damage = !c || info_number(c, "everything", "engine_files_damaged") ||
+                      info_number(c, "everything", "replicas_to_rebuild");
+    if (c && has_damage && info_number(c, "everything", "disk_full") > 0)
+        note_full_disk(l, address);
+    *is_damaged |= has_damage;
     client_free(c);
     return status;
 }

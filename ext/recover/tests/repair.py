@@ -9,12 +9,13 @@ import os
 import pathlib
 import random
 import shutil
+import subprocess
 import sys
 import time
 
 sys.dont_write_bytecode = True  # keep __pycache__ out of the source tree
 from advice import remedy
-from harness import expect, has_extension, main, refused, run, scenario, until
+from harness import Env, Skip, expect, has_extension, main, refused, run, scenario, until
 
 KEYS, VALUE_BYTES, DOCS = 600, 10000, 50
 
@@ -201,6 +202,26 @@ def one_run_gives_up_the_keys_after_their_neighbours_were_deleted(env):
           set(pathlib.Path(c.nodes[0].dir).glob("engine/*.sst")) - files)
     output = run([*repair, "--accept-loss", "--yes"], check=True, timeout=100).stdout
     expect(f"Gave up {len(lost)} keys" in output, output)
+
+
+@scenario(limit=120, backends=("epoll",), tag="slow", real_timers=True)
+def giving_up_keys_names_a_full_disk_and_ends_once_there_is_space(env: Env) -> None:
+    c, repair = with_lost_key(env)
+    (node := c.nodes[0]).kill()
+    os.rename(node.dir, f"{env.dir}/original"), os.mkdir(node.dir)
+    if run(["mount", "-t", "tmpfs", "-o", "size=200m", "tmpfs", node.dir]).returncode:
+        raise Skip("cannot mount a file system")
+    env.cleanup(lambda: run(["umount", "-l", node.dir]))
+    shutil.copytree(f"{env.dir}/original", node.dir, dirs_exist_ok=True)
+    node.start()
+    c.wait_ready()
+    until(60, "the loss is known", lambda: isinstance(node.do("SYNOD", "DISCARD", "PLAN", 0, 16384), list))
+    run(["dd", "if=/dev/zero", f"of={node.dir}/filler", "bs=1M"])
+    until(60, "the disk is full", lambda: info(node, "disk_full"))
+    with subprocess.Popen([*repair, "--accept-loss", "--yes"], stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as command:
+        expect("needs free disk space" in command.stderr.readline())
+        os.unlink(f"{node.dir}/filler")
+        expect(command.wait(100) == 0)
 
 
 @scenario(limit=120, backends=("epoll",), real_timers=True)
