@@ -3,8 +3,8 @@ backup_lib = static_library('synod_backup',
   'archive/index.c', 'archive/plan.c', 'archive/prefetch.c', 'archive/replay.c', 'archive/replay_batch.c',
   'archive/replay_progress.c', 'archive/replay_txns.c', 'archive/scrub.c', 'archive/sizes.c', 'archive/summary.c', 'archive/value_check.c',
   'archive/verify.c', 'node/assign.c', 'node/backup.c', 'node/check.c', 'node/command.c', 'node/coordinator.c',
-  'node/custody.c', 'node/findings.c', 'node/logs.c', 'node/losses.c', 'node/message.c', 'node/retention.c', 'node/rows.c',
-  'node/ship_base.c', 'node/ship_log.c', 'node/tails.c', 'node/upload.c',
+  'node/custody.c', 'node/findings.c', 'node/logs.c', 'node/losses.c', 'node/message.c', 'node/replacement.c',
+  'node/retention.c', 'node/rows.c', 'node/ship_base.c', 'node/ship_log.c', 'node/tails.c', 'node/upload.c',
   dependencies: node_dep)
 node_extensions += declare_dependency(link_whole: backup_lib, dependencies: node_dep)
 

@@ -591,19 +591,23 @@ uint32_t catalog_expired_fulls(const struct catalog *c, struct retention retenti
     int64_t cutoff_ms = retention.duration_ms > 0
                             ? catalog_status(c).restorable_ms - retention.duration_ms
                             : INT64_MAX;
-    uint32_t oldest_kept = 0, kept = 0;
+    uint32_t oldest_kept = 0, kept = 0, replacement = 0;
     bool cutoff_reached = false, needs_older = true;
     for (uint32_t i = s->full_count; i-- > 0;) {
         const struct catalog_full *f = &s->fulls[i];
         if (!full_is_restorable(f)) continue;
+        bool is_marked = retention.damage && damage_clip(retention.damage, *f).to_ms < f->to_ms;
+        if (f->id == retention.replacement && !is_marked) replacement = i;
         if (needs_older || kept < retention.fulls || (!cutoff_reached && f->to_ms >= cutoff_ms)) {
-            needs_older = retention.damage && damage_clip(retention.damage, *f).to_ms < f->to_ms;
+            needs_older = is_marked;
             oldest_kept = i;
             kept++;
         }
         cutoff_reached |= f->from_ms <= cutoff_ms;
     }
-    return oldest_kept;
+    if (!retention.replacement || (kept && s->fulls[oldest_kept].id == retention.replacement))
+        return oldest_kept;
+    return replacement < oldest_kept ? replacement : 0;
 }
 
 /* Chooses the highest floor that keeps everything that the retained full backups need. */

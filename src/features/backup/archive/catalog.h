@@ -178,6 +178,9 @@ struct retention {
     int64_t duration_ms;
     /* A marked full backup keeps its predecessor, which may have its points. May be nullptr. */
     const struct archive_damage *damage;
+    /* Unless 0, the id of a full backup that the caller has read. It becomes the oldest one, or
+     * else all are kept. */
+    uint64_t replacement;
 };
 
 /* Returns how many of the oldest full backups the retention does not keep. */

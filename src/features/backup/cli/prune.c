@@ -71,12 +71,14 @@ static int prune_catalog(struct catalog *c, struct retention retention, uint64_t
 }
 
 /* Reads the oldest full backup that would remain, because a full target has no room for the mark of
- * a damaged one. */
-static int check_replacement(const struct catalog *c, struct retention retention)
+ * a damaged one. Limits the retention to it, because the prune may load a newer catalog. */
+static int check_replacement(const struct catalog *c, struct retention *retention)
 {
-    uint32_t count, expired = catalog_expired_fulls(c, retention);
+    uint32_t count, expired = catalog_expired_fulls(c, *retention);
+    const struct catalog_full *fulls = catalog_fulls(c, &count);
+    if (count) retention->replacement = fulls[expired].id;
     if (!expired) return EXIT_DONE;
-    const struct catalog_full *f = &catalog_fulls(c, &count)[expired];
+    const struct catalog_full *f = &fulls[expired];
     struct replay_options options = {.catalog = c, .to_ms = f->from_ms, .full = f->id};
     struct replay_result result;
     if (replay_run(&options, &result)) return EXIT_DONE;
@@ -95,13 +97,14 @@ int backup_prune(const struct backup_request *q)
     if (status != EXIT_DONE) return status;
     struct object_error error;
     if (source.lacks_damage) {
-        status = cli_fail("cannot prune, because the remaining full backups may be damaged; make "
-                          "the folder `damage` readable, or delete it");
+        status =
+            cli_fail("cannot prune, because the remaining full backups may be damaged; make "
+                     "the folder `damage` readable, or delete it and run `synod backup verify`");
     } else if (dispute_check(catalog_archive(source.catalog), &error) == ARCHIVE_OK) {
         uint64_t bytes = show_expired(source.catalog, retention, !q->yes);
         if (!q->dry_run && !q->yes) status = confirm(source.catalog, retention);
         if (!q->dry_run && status == EXIT_DONE)
-            status = check_replacement(source.catalog, retention);
+            status = check_replacement(source.catalog, &retention);
         if (!q->dry_run && status == EXIT_DONE)
             status = prune_catalog(source.catalog, retention, bytes);
     } else {

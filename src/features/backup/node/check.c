@@ -99,6 +99,11 @@ static bool may_slow_down(const struct backup_coordinator *c)
            f->base_bytes / AUTO_RATE_MIN > (uint64_t)period_ms(c->backup->node) / 1000;
 }
 
+uint64_t check_auto_rate(const struct node *n, uint64_t cost_bytes)
+{
+    return u64_max(AUTO_RATE_MIN, 2 * cost_bytes / (uint64_t)(period_ms(n) / 1000));
+}
+
 /* Returns the bytes per second for the patrol. */
 static uint64_t patrol_rate(const struct backup_coordinator *c)
 {
@@ -108,9 +113,8 @@ static uint64_t patrol_rate(const struct backup_coordinator *c)
     if (c->check.rate != SETTING_AUTO) return (uint64_t)c->check.rate;
     uint64_t indexes = j->patrol.last_index > j->start ? j->patrol.last_index - j->start : 0;
     uint64_t cost = f->base_bytes + coordinator_log_cost_bytes(c, indexes);
-    uint64_t rate = 2 * cost / (uint64_t)(period_ms(n) / 1000);
-    if (may_slow_down(c)) rate /= 2 * FULL_POSTPONED_INTERVALS_MAX;
-    return rate > AUTO_RATE_MIN ? rate : AUTO_RATE_MIN;
+    if (may_slow_down(c)) cost /= 2 * FULL_POSTPONED_INTERVALS_MAX;
+    return check_auto_rate(n, cost);
 }
 
 /* A fixed rate may be too low from the start. A slow target shows only in time. At the intended
@@ -190,22 +194,26 @@ static void run_scrubs(struct check_job *j)
 /* A successor or `synod backup prune` may have pruned the full backup, and this coordinator learns
  * that only at its next append. A pruner records the floor before it deletes anything
  * (INV-CATALOG-3), so a catalog that is loaded after the failure shows it. */
-static void look_for_prune(struct check_job *j)
+bool check_was_pruned(const struct archive *a, uint64_t start, enum archive_result *result,
+                      struct object_error *error)
 {
     struct catalog *catalog;
-    struct object_error error;
-    enum archive_result result = catalog_load(&j->archive, &catalog, &error);
-    if (result == ARCHIVE_FAILED) j->result = result, j->error = error;
-    if (result != ARCHIVE_OK) return;
-    j->was_pruned = catalog_status(catalog).first_index > (j->start ? j->start : j->first_index);
+    struct object_error cause;
+    enum archive_result loaded = catalog_load(a, &catalog, &cause);
+    if (loaded == ARCHIVE_FAILED) *result = loaded, *error = cause;
+    if (loaded != ARCHIVE_OK) return false;
+    bool was_pruned = catalog_status(catalog).first_index > start;
     catalog_free(catalog);
+    return was_pruned;
 }
 
 static void run_check(void *ctx) /* on a pool thread */
 {
     struct check_job *j = &((struct backup_coordinator *)ctx)->check.job;
     run_scrubs(j);
-    if (j->result == ARCHIVE_DAMAGED) look_for_prune(j);
+    if (j->result != ARCHIVE_DAMAGED) return;
+    uint64_t start = j->start ? j->start : j->first_index;
+    j->was_pruned = check_was_pruned(&j->archive, start, &j->result, &j->error);
 }
 
 /* The time that the step took counts towards its pause. */

@@ -48,6 +48,7 @@ void coordinator_free(struct backup *b)
     catalog_free(c->index.catalog);
     buf_deinit(&c->view.cursors);
     damage_deinit(&c->index.losses.record);
+    buf_deinit(&c->index.losses.unreadable);
     buf_deinit(&c->view.ranges);
     buf_deinit(&c->view.damaged);
     buf_deinit(&c->view.fulls);
@@ -191,7 +192,8 @@ static void describe_error(struct backup_coordinator *c, char text[BACKUP_ERROR_
     if (backup_has_key(n, n->ring.custody.key, own))
         strcpy(own, c->index_error[0]   ? c->index_error
                     : c->prune_error[0] ? c->prune_error
-                                        : c->check.error);
+                    : c->check.error[0] ? c->check.error
+                                        : c->replacement.problem);
     if (own[0]) return backup_set_error(text, "node %u: %s", n->identity.node, own);
     for (size_t at = 0; at <= NODE_POSITIONS; at++) {
         const struct uploader *u = &c->uploader[at];
@@ -636,9 +638,9 @@ static void append(struct backup_coordinator *c)
     j->retention = retention_of(c->backup->node);
     j->retention.fulls = fulls_to_keep(c, j->retention.fulls);
     j->retention.damage = &j->losses.record;
+    j->retention.replacement = replacement_find(c, j->retention);
     /* An older full backup may be the only one that can still be restored. */
-    j->prune =
-        catalog_expired_fulls(j->catalog, j->retention) && !check_has_failed(c) && !c->disputed;
+    j->prune = j->retention.replacement && !check_has_failed(c) && !c->disputed;
     if (skips_idle_round(c)) end_batch(c);
     if (j->objects.size || j->starts.size || j->begin_full || j->prune)
         start_index_job(c, INDEX_APPEND);
@@ -797,6 +799,7 @@ static void run_rounds(struct backup_coordinator *c)
     sweep_tick(c);
     stray_tick(c);
     check_tick(c);
+    replacement_tick(c);
 }
 
 /* ---- taking over ---- */
@@ -861,7 +864,8 @@ void coordinator_tick(struct backup *b)
     struct backup_coordinator *c = b->coordinator;
     if (c && !is_current(c)) {
         c->sweep.totals.is_cancelled = true;
-        if (c->index.running || c->sweep.running || c->stray.running || c->check.job.running)
+        if (c->index.running || c->sweep.running || c->stray.running || c->check.job.running ||
+            c->replacement.running)
             return;
         coordinator_free(b);
     }

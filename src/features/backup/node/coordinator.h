@@ -1,7 +1,7 @@
 /* The coordinator of the backup, which runs on the leader of group 0. coordinator.c runs the rounds
  * and writes the index, and assign.c decides which node uploads what. custody.c keeps foreign
- * writers and keys out of the archive, check.c reads the archive back, and losses.c records what
- * it has lost.
+ * writers and keys out of the archive, check.c reads the archive back, replacement.c does so
+ * before a prune, and losses.c records what it has lost.
  *
  * Threading: event loop only. A pool thread has the fields of a job while the job runs. */
 #ifndef SYNOD_FEATURES_BACKUP_NODE_COORDINATOR_H
@@ -57,7 +57,8 @@ struct loss_job {
     bool was_claimed;      /* The archive has had an index. */
     int64_t known_ms;      /* The archive has had this restore point. */
     int64_t unrecorded_ms; /* when it turned out to lack one of those; 0 once that is stored */
-    bool is_unwritten;     /* The last write has failed. */
+    struct buf unreadable; /* uint64_t: the full backups whose marks are not stored yet */
+    bool is_unwritten;     /* The stored record lacks something. */
 };
 
 enum index_task { INDEX_LOAD, INDEX_CLAIM, INDEX_DISPUTE, INDEX_APPEND /* and then prune */ };
@@ -141,6 +142,21 @@ struct check {
     char finding[BACKUP_ERROR_BYTES], error[BACKUP_ERROR_BYTES];
 };
 
+/* The read of the full backup that is to become the oldest. */
+struct replacement_job {
+    struct io_work work;
+    bool running;
+    bool is_late;             /* Several full backups wait to be pruned. */
+    uint64_t step_at, due_at; /* the beginning of the last step, and of the next */
+    struct archive archive;
+    struct catalog_full full;    /* Its id is 0 if nothing is to be read. */
+    uint64_t first_index, start; /* as in struct check_job */
+    struct scrub scrub;
+    enum archive_result result; /* of the last step; ARCHIVE_END if `full` is intact */
+    struct object_error error;
+    char problem[BACKUP_ERROR_BYTES]; /* The event loop may read it while the job runs. */
+};
+
 struct round {
     uint64_t poll_at;         /* the next poll */
     uint64_t poll_number;     /* the last poll */
@@ -176,6 +192,7 @@ struct backup_coordinator {
     struct sweep_job sweep;
     struct stray_job stray;
     struct check check;
+    struct replacement_job replacement;
 
     struct buf queue; /* struct data_object: stored, and waiting for the next index */
     size_t queue_pieces;
@@ -235,9 +252,25 @@ bool check_has_failed(const struct backup_coordinator *c);
 bool check_is_behind(const struct backup_coordinator *c);
 /* Returns true if a full backup should begin now, because a check has failed. */
 bool check_wants_full(const struct backup_coordinator *c);
+/* Returns the bytes per second at which `backup-check-rate auto` reads that much. */
+uint64_t check_auto_rate(const struct node *n, uint64_t cost_bytes);
+/* Returns true if the index `start` has been pruned, which explains missing objects. Sets *result
+ * and *error only if the target fails. It runs on a pool thread. */
+bool check_was_pruned(const struct archive *a, uint64_t start, enum archive_result *result,
+                      struct object_error *error);
+
+/* ---- replacement.c ---- */
+
+/* Returns the value for retention.replacement, or 0 if nothing may be pruned yet. Chooses the full
+ * backup to read, and marks a damaged one. Call it while no index job runs. */
+uint64_t replacement_find(struct backup_coordinator *c, struct retention retention);
+/* Call it while the coordinator has the claim. */
+void replacement_tick(struct backup_coordinator *c);
 
 /* ---- losses.c ---- */
 
+/* Marks a full backup, even if the target rejects the record. Call it while no index job runs. */
+void losses_mark(struct backup_coordinator *c, uint64_t full);
 /* Call it before the index job starts, once its task is set. */
 void losses_prepare(struct backup_coordinator *c);
 /* Stores the losses that the record lacks. After a failure, the next call tries again. It runs in

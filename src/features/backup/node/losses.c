@@ -21,6 +21,14 @@ void losses_prepare(struct backup_coordinator *c)
         l->known_ms = s->point_ms;
 }
 
+void losses_mark(struct backup_coordinator *c, uint64_t full)
+{
+    struct loss_job *l = &c->index.losses;
+    buf_append(&l->unreadable, &full, sizeof full);
+    (void)damage_mark(&l->record, full, 0);
+    l->is_unwritten = true;
+}
+
 void losses_describe(const struct backup_coordinator *c, char text[BACKUP_ERROR_BYTES])
 {
     const struct node *n = c->backup->node;
@@ -63,9 +71,13 @@ static bool lacks_failure(const struct loss_job *l)
 
 enum archive_result losses_read(struct index_job *j, struct object_error *error)
 {
-    enum archive_result result = damage_read(&j->archive, &j->losses.record, error);
-    if (result == ARCHIVE_OK) damage_assume_worst(&j->losses.record, j->catalog);
-    return result;
+    struct loss_job *l = &j->losses;
+    enum archive_result result = damage_read(&j->archive, &l->record, error);
+    if (result != ARCHIVE_OK) return result;
+    damage_assume_worst(&l->record, j->catalog);
+    for (size_t i = 0; i < ARRAY_COUNT(l->unreadable, uint64_t); i++)
+        (void)damage_mark(&l->record, ARRAY_AT(l->unreadable, uint64_t)[i], 0);
+    return ARCHIVE_OK;
 }
 
 enum archive_result losses_record(struct index_job *j, struct object_error *error)
@@ -83,6 +95,7 @@ enum archive_result losses_record(struct index_job *j, struct object_error *erro
     if (l->unrecorded_ms) l->record.lost_ms = l->unrecorded_ms, l->record.is_accepted = false;
     if (damage_write(j->catalog, &l->record, error) != ARCHIVE_OK) return ARCHIVE_FAILED;
     l->unrecorded_ms = 0;
+    buf_clear(&l->unreadable);
     l->is_unwritten = false;
     return ARCHIVE_OK;
 }

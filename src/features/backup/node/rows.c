@@ -30,7 +30,7 @@ const struct setting backup_settings[] = {
          .help = "The bytes per second at which the cluster reads its newest restore point again "
                  "and again. A request counts as at least 64 KiB. With `auto`, that is 1 MiB, or "
                  "enough to read each new full backup in half of backup-full-interval-seconds. "
-                 "With 0, each object is checked only once, after its upload."},
+                 "With 0, only uploads and prunes cause a check."},
     [SETTING_BACKUP_FULL_INTERVAL_S] =
         {"backup-full-interval-seconds", SETTING_INTEGER, "86400", 0, INT32_MAX,
          .unit_us = SETTING_SECONDS, .is_long = true,

@@ -1291,6 +1291,45 @@ TEST(damage_that_a_verification_has_recorded_starts_a_full_backup)
     stop(&t);
 }
 
+/* Alters a base of the newest full backup, and returns the id of that. */
+static uint64_t damage_newest_base(struct fixture *t)
+{
+    struct catalog_full f = coordinator_view(node_of(t))->restorable;
+    struct archive archive = {t->reader, status(t)->cluster};
+    struct object_error error;
+    struct index x;
+    char name[OBJECT_NAME_MAX] = "";
+    assert_int_equal(index_read(&archive, f.completed_index, &x, &error), ARCHIVE_OK);
+    for (const struct data_object *o = x.objects; o < x.objects + x.object_count; o++)
+        if (o->size && o->pieces[0].kind == PIECE_BASE) data_object_name(archive.cluster, o, name);
+    index_deinit(&x);
+    SCOPED_BUF data = {0};
+    assert_int_equal(object_store_get(t->reader, name, SIZE_MAX, &data, &error), OBJECT_DONE);
+    data.data[data.size / 2] ^= 1;
+    assert_int_equal(object_store_put(t->reader, name, buf_bytes(&data), &error), OBJECT_DONE);
+    return f.id;
+}
+
+TEST(a_prune_keeps_the_predecessor_of_a_full_backup_whose_damage_nobody_has_found, CI)
+{
+    struct fixture t;
+    start_with_option(&t, 1, 1, "backup-retention-seconds", "1");
+    command(&t, "CONFIG SET backup-retention-seconds 1000 backup-check-rate 0");
+    write_keys(&t, 5);
+    make_fulls(&t);
+    uint64_t damaged = damage_newest_base(&t);
+    cluster_run(&t.c, 20'000);
+    write_keys(&t, 1);
+    make_fulls(&t);
+    command(&t, "CONFIG SET backup-retention-seconds 15 force yes");
+    AWAIT(&t, status(&t)->fulls < 7);
+    assert_int_equal(status(&t)->fulls, 5);
+    assert_true(coordinator_view(node_of(&t))->status.first_index < damaged);
+    assert_int_equal(restored_keys(&t, t.moment[1].ms), t.keys);
+    AWAIT(&t, status(&t)->fulls == 1);
+    stop(&t);
+}
+
 TEST(a_damaged_record_of_losses_may_have_marked_every_full_backup, CI)
 {
     struct fixture t;
@@ -1613,7 +1652,8 @@ TEST(the_daily_cost_of_a_large_backup_follows_the_changes, CI)
     struct fixture t;
     start_large(&t);
     int64_t full_ms = status(&t)->last_full_ms;
-    AWAIT(&t, status(&t)->checked_ms > full_ms);
+    /* The prune of its predecessor reads each full backup once more. */
+    AWAIT(&t, status(&t)->checked_ms > full_ms && status(&t)->fulls == 1);
     struct object_bucket_stats before = object_bucket_stats(t.bucket);
     for (int i = 0; i < 5; i++) write_keys(&t, 1), cluster_run(&t.c, 1000);
     struct object_bucket_stats after = object_bucket_stats(t.bucket);
