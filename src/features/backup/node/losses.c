@@ -76,7 +76,7 @@ enum archive_result losses_read(struct index_job *j, struct object_error *error)
     if (result != ARCHIVE_OK) return result;
     damage_assume_worst(&l->record, j->catalog);
     for (size_t i = 0; i < ARRAY_COUNT(l->unreadable, uint64_t); i++)
-        (void)damage_mark(&l->record, ARRAY_AT(l->unreadable, uint64_t)[i], 0);
+        (void)damage_mark(&l->record, ((const uint64_t *)l->unreadable.data)[i], 0);
     return ARCHIVE_OK;
 }
 
