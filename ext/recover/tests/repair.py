@@ -215,6 +215,7 @@ def giving_up_keys_names_a_full_disk_and_ends_once_there_is_space(env: Env) -> N
     shutil.copytree(f"{env.dir}/original", node.dir, dirs_exist_ok=True)
     node.start()
     c.wait_ready()
+    expect(100 in unreadable(node))
     until(60, "the loss is known", lambda: isinstance(node.do("SYNOD", "DISCARD", "PLAN", 0, 16384), list))
     run(["dd", "if=/dev/zero", f"of={node.dir}/filler", "bs=1M"])
     until(60, "the disk is full", lambda: info(node, "disk_full"))
