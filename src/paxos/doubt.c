@@ -1,9 +1,9 @@
 /* Keeps a replica that may have forgotten a promise from supporting a deposed leader (rule P22).
  *
- * Whoever was elected with the forgotten promise is known to other voters. The replica therefore
- * asks for their promises, and acknowledges nothing to a leader until enough of them have reported
- * none above its ballot. Every report is newer than the restart, because no connection outlasts
- * that. The question is a PREVOTE that is too low to be granted. */
+ * A leader that won with the forgotten promise also got the promises of other voters. The replica
+ * therefore acknowledges nothing to a leader until a quorum of the other voters, or all of them,
+ * have reported no promise above its ballot. It asks with a PREVOTE of the first round, whose reply
+ * has the promise. No report predates the restart, because the connections are new. */
 #include "paxos/internal.h"
 
 static bool vouches(const struct paxos *px, int i, paxos_ballot ballot)

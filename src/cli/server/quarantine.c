@@ -296,7 +296,7 @@ bool quarantine_if_rolled_back(struct io *io, const char *dir, log_line_fn *log,
              "empty; its old data was moved to %s/%s, %s",
              dir, name,
              was_only_voter(dir, name)
-                 ? "which alone has any writes that it has acknowledged since; run `synod doctor`"
+                 ? "which may have acknowledged writes that the cluster lacks; run `synod doctor`"
                  : "which you can delete once `synod status` reports state ok");
     log(NULL, LOG_LEVEL_WARN, line);
     return true;

@@ -47,8 +47,8 @@ static void check_set_aside(struct diagnosis *d)
                    host->lost_writes);
     else if (host->has_set_aside_writes)
         doctor_add(d, kind_of(ROW_SET_ASIDE), SEVERITY_WARNING, d->self,
-                   "the node was set back to a time when it needed no other vote; any writes that "
-                   "it has acknowledged since are only in its old data "
+                   "the node's disk was set back to when it was a group's only voter; any writes "
+                   "that it has acknowledged since then are only in its old data "
                    "(docs/how-to/rescue.md#rescue-lost-writes)");
     else
         doctor_add(d, kind_of(ROW_SET_ASIDE), SEVERITY_ADVICE, d->self,

@@ -207,8 +207,8 @@ static void list_peers(const struct node *n, char *out, size_t size)
     }
 }
 
-/* Such a node has served without the nodes that reject it, in this run or an earlier one, unless
- * they have reached it in time. Without the file, as on a full disk, only the report is lost. */
+/* A group's only voter may have acknowledged writes since its disk was set back, also in an earlier
+ * run. The file makes doctor report that. A failure to create it costs only the report. */
 static void mark_if_only_voter(struct node *n)
 {
     struct io_file *file = nullptr;

@@ -13,7 +13,7 @@
 #include <stdio.h>
 
 constexpr uint64_t RETRY_NS = 1000 * MS;
-/* An edit that a slower look finds may be later than the change that caused the look. */
+/* If rereading the ACL file takes longer, its edits may be newer than the last change of users. */
 constexpr uint64_t PROMPT_LOOK_NS = 500 * MS;
 
 #define KEEP_COMMENT   "#keep"

@@ -3,7 +3,7 @@
 #include "node/core/hosts.h"
 
 #define LISTEN_LOCAL_MS 700 /* On loopback a dial fails at once, and is repeated within 0.5 s. */
-#define LANE_OPENS_NS   (10'000 * MS)
+#define LANE_OPENS_NS   (10'000 * MS) /* the longest wait for lane 0 to connect */
 #define STEP            (50 * MS)
 
 void lone_host_start(struct node *n)
@@ -15,7 +15,7 @@ void lone_host_start(struct node *n)
     if (hosts_is_alone(n)) n->cluster.lone_host.wait_ns = wait_ms * MS;
 }
 
-/* Only a lane that takes part sends heartbeats. */
+/* A lane 0 that is connected but sends no heartbeats refuses to serve, so the wait has no end. */
 static uint64_t wait_for_lane_zero(const struct node *n)
 {
     uint64_t wait_ns = 0;

@@ -19,7 +19,7 @@ struct archive_damage {
     uint64_t checks;  /* the cluster's count of failed checks that it reflects */
     int64_t lost_ms;  /* when the target was found to have lost indexes, or 0 */
     bool is_accepted; /* The operator has seen all of it, so it causes no finding. */
-    bool is_damaged;  /* The stored record is, so its marks are unknown. */
+    bool is_damaged;  /* The stored record is damaged, so its marks are unknown. */
     struct buf marks; /* private */
 };
 void damage_deinit(struct archive_damage *d);
