@@ -161,15 +161,21 @@ def a_lane_without_its_identity_and_its_map_is_recovered(env):
         expect("Recovered 101 keys" in (output := recover(n, "--salvage")), output)
 
 
-@scenario(limit=120, backends=EPOLL, tag="slow", real_timers=True)
-def a_lane_without_replicas_needs_no_identity(env):
+def host_with_empty_lane(env):
+    """Returns a stopped host whose lane 1 has no replica."""
     c = env.cluster(nodes=1, groups=1, cores=2, log_mib=8)
     c.target = []
     (n,) = c.nodes
     c.wait_ready([n.start()], seconds=60)
-    until(60, "both lanes have joined", lambda: len(n.status()["nodes"]) == 2)
+    until(60, "both lanes have joined", lambda: len(n.status()["nodes"]) == 2 and os.path.exists(f"{n.dir}/lane-1/ring"))
     write(n, "k")
     n.kill()
+    return n
+
+
+@scenario(limit=120, backends=EPOLL, tag="slow", real_timers=True)
+def a_lane_without_replicas_needs_no_identity(env):
+    n = host_with_empty_lane(env)
     for name in "identity", "ring":
         pathlib.Path(n.dir, "lane-1", name).unlink(missing_ok=True)
         expect("LEFT OUT" in recover(n, "--dry-run"))
@@ -178,13 +184,7 @@ def a_lane_without_replicas_needs_no_identity(env):
 
 @scenario(limit=120, backends=EPOLL, tag="slow", real_timers=True)
 def a_lane_without_a_store_can_be_left_out(env):
-    c = env.cluster(nodes=1, groups=1, cores=2, log_mib=8)
-    c.target = []
-    (n,) = c.nodes
-    c.wait_ready([n.start()], seconds=60)
-    until(60, "both lanes have joined", lambda: len(n.status()["nodes"]) == 2 and os.path.exists(f"{n.dir}/lane-1/ring"))
-    write(n, "k")
-    n.kill()
+    n = host_with_empty_lane(env)
     shutil.rmtree(f"{n.dir}/lane-1/engine")
     refuses(n, "add --accept-damage")
     expect("LEFT OUT" in (output := recover(n, "--accept-damage")) and "Recovered 101 keys" in output, output)

@@ -1274,20 +1274,26 @@ TEST(a_damaged_period_stays_marked_after_the_repair_and_a_restart)
     stop(&t);
 }
 
+/* Records that the points after the first of two moments are damaged. */
+static void start_with_mark(struct fixture *t)
+{
+    struct archive_damage damage = {0};
+    start(t, 1, 1, 1);
+    write_keys(t, 1), write_keys(t, 1);
+    expect_continuous(t);
+    struct catalog *catalog = load(t);
+    assert_true(damage_mark(&damage, coordinator_view(node_of(t))->restorable.id, t->moment[0].ms));
+    assert_int_equal(damage_write(catalog, &damage, &(struct object_error){0}), ARCHIVE_OK);
+    damage_deinit(&damage);
+    catalog_free(catalog);
+}
+
 TEST(damage_that_a_verification_has_recorded_starts_a_full_backup)
 {
     struct fixture t;
-    struct archive_damage damage = {0};
-    start(&t, 1, 1, 1);
-    write_keys(&t, 1), write_keys(&t, 1);
-    expect_continuous(&t);
-    struct catalog *catalog = load(&t);
-    assert_true(damage_mark(&damage, coordinator_view(node_of(&t))->restorable.id, t.moment[0].ms));
-    assert_int_equal(damage_write(catalog, &damage, &(struct object_error){0}), ARCHIVE_OK);
+    start_with_mark(&t);
     AWAIT(&t, status(&t)->fulls == 2 && status(&t)->state == BACKUP_RUNNING);
     assert_true(is_listed(&t, t.moment[0].ms) && !is_listed(&t, t.moment[1].ms));
-    damage_deinit(&damage);
-    catalog_free(catalog);
     stop(&t);
 }
 
@@ -1333,13 +1339,7 @@ TEST(a_prune_keeps_the_predecessor_of_a_full_backup_whose_damage_nobody_has_foun
 TEST(a_damaged_record_of_losses_may_have_marked_every_full_backup, CI)
 {
     struct fixture t;
-    struct archive_damage damage = {0};
-    start(&t, 1, 1, 1);
-    write_keys(&t, 1), write_keys(&t, 1);
-    expect_continuous(&t);
-    struct catalog *catalog = load(&t);
-    assert_true(damage_mark(&damage, coordinator_view(node_of(&t))->restorable.id, t.moment[0].ms));
-    assert_int_equal(damage_write(catalog, &damage, &(struct object_error){0}), ARCHIVE_OK);
+    start_with_mark(&t);
     damage_last(&t, "damage", false);
     AWAIT(&t, status(&t)->fulls == 2 && status(&t)->state == BACKUP_RUNNING);
     cluster_run(&t.c, 10'000);
@@ -1347,8 +1347,6 @@ TEST(a_damaged_record_of_losses_may_have_marked_every_full_backup, CI)
     assert_false(is_listed(&t, t.moment[1].ms));
     assert_true(is_listed(&t, status(&t)->point_ms));
     assert_non_null(strstr(status(&t)->error, "have failed a check"));
-    damage_deinit(&damage);
-    catalog_free(catalog);
     stop(&t);
 }
 
