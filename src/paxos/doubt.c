@@ -3,7 +3,10 @@
  * A leader that won with the forgotten promise also got the promises of other voters. The replica
  * therefore acknowledges nothing to a leader until a quorum of the other voters, or all of them,
  * have reported no promise above its ballot. It asks with a PREVOTE of the first round, whose reply
- * has the promise. No report predates the restart, because the connections are new. */
+ * has the promise. No report predates the restart, because the connections are new.
+ *
+ * The rule holds for every role, because a learner may have forgotten its own promotion. For the
+ * same reason, a replica first fetches any later configuration of which it knows. */
 #include "paxos/internal.h"
 
 static bool vouches(const struct paxos *px, int i, paxos_ballot ballot)
@@ -16,9 +19,9 @@ static bool vouches(const struct paxos *px, int i, paxos_ballot ballot)
 
 static bool trusts(const struct paxos *px, paxos_ballot ballot, uint64_t now)
 {
-    uint8_t all = 0, certain = 0;
-    if (!paxos_doubts_log(px, now) || !paxos_is_voter(px) || MUTANT(doubt_trusts_leader))
-        return true;
+    uint8_t all = px->self < 0 ? 0 : (uint8_t)(1u << px->self), certain = 0;
+    if (!paxos_doubts_log(px, now) || MUTANT(doubt_trusts_leader)) return true;
+    if (px->newest_config > px->opt.config_id.position) return false;
     for (int i = 0; i < px->opt.config.count; i++) {
         if (i == px->self || !vouches(px, i, ballot)) continue;
         all |= (uint8_t)(1u << i);
@@ -26,7 +29,7 @@ static bool trusts(const struct paxos *px, paxos_ballot ballot, uint64_t now)
             certain |= (uint8_t)(1u << i);
     }
     return paxos_count_votes(px, certain) >= paxos_quorum_prepare(&px->opt.config) ||
-           paxos_count_votes(px, all) + 1 == paxos_count_votes(px, UINT8_MAX);
+           paxos_count_votes(px, all) == paxos_count_votes(px, UINT8_MAX);
 }
 
 bool doubt_admits(struct step_ctx *t, paxos_ballot ballot)

@@ -117,8 +117,9 @@ struct paxos {
     /* UINT64_MAX while this replica has a leader whose turn it shares. Otherwise the time at which
      * that ended, or 0. */
     uint64_t led_until;
-    uint64_t doubt_until; /* see paxos_doubt_log; 0 once the log is known to be complete */
-    struct paxos_report { /* the promise that member i has last reported meanwhile (doubt.c) */
+    uint64_t doubt_until;   /* see paxos_doubt_log; 0 once the log is known to be complete */
+    uint64_t newest_config; /* the highest position of a sender's configuration (doubt.c) */
+    struct paxos_report {   /* the promise that member i has last reported meanwhile (doubt.c) */
         paxos_ballot promised;
         uint16_t replica; /* 0 if there is no report */
         bool doubts;

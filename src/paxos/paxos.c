@@ -423,6 +423,7 @@ static void step_message(struct step_ctx *t, const struct paxos_message *m)
     if (!history_admits(t, m)) return;
     if (paxos_member_of(px, m->from) < 0 && !non_member_admitted(t, m)) return;
     if (m->promised > px->highest_seen) px->highest_seen = m->promised;
+    if (m->config > px->newest_config) px->newest_config = m->config;
     /* If the promised ballot, or a later ballot of the same replica, is released, then the promised
      * ballot is released. Reports about this replica's own ballots are ignored. */
     uint16_t holder = paxos_ballot_replica(px->promised);

@@ -93,7 +93,8 @@ static int ballot_index(paxos_ballot b)
 #define CONFIG_VALUE 1000 /* Values from here up denote configurations. */
 enum { CONFIGS = 3 };
 /* The voters of each configuration as a bit mask: {1,2,3}, {2,3,4} and {4}. The first also has
- * learner 4 if there are four replicas and --learners is not 0. */
+ * learner 4 if there are four replicas and --learners is not 0. --witness names a voter that cannot
+ * lead. */
 static const uint8_t config_voters[CONFIGS] = {0x7, 0xe, 0x8};
 
 static struct paxos_config config_of(uint32_t number)
@@ -101,7 +102,8 @@ static struct paxos_config config_of(uint32_t number)
     struct paxos_config c = {.next_replica = N + 1};
     for (uint16_t i = 1; i <= N; i++)
         if (config_voters[number] >> (i - 1) & 1)
-            c.member[c.count++] = (struct paxos_member){i, i, PAXOS_VOTER};
+            c.member[c.count++] =
+                (struct paxos_member){i, i, i == bound.witness ? PAXOS_WITNESS : PAXOS_VOTER};
         else if (number == 0 && bound.learners)
             c.member[c.count++] = (struct paxos_member){i, i, PAXOS_LEARNER};
     return c;
@@ -111,7 +113,7 @@ static uint8_t number_of(const struct paxos_config *c)
 {
     uint8_t voters = 0;
     for (int i = 0; i < c->count; i++)
-        voters |= (uint8_t)((c->member[i].role == PAXOS_VOTER) << (c->member[i].replica - 1));
+        voters |= (uint8_t)((c->member[i].role != PAXOS_LEARNER) << (c->member[i].replica - 1));
     return voters == config_voters[0] ? 0 : voters == config_voters[1] ? 1 : 2;
 }
 
@@ -644,6 +646,7 @@ static uint64_t *put_machine(uint64_t *to, const struct paxos *px)
     memcpy(to, field, sizeof field);
     to += sizeof field / sizeof *field;
     if (bound.losses) *to++ = px->doubt_until, *to++ = px->votes & px->doubts, *to++ = px->forked;
+    if (px->doubt_until) *to++ = u64_max(px->newest_config, px->opt.config_id.position);
     for (int i = 0; px->doubt_until && i < N; i++)
         *to++ = px->report[i].replica ? px->report[i].promised * 2 + px->report[i].doubts + 1 : 0;
     for (int i = 0; bound.impatient && i < N; i++)

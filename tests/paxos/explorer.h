@@ -103,6 +103,7 @@ struct world {
 struct bounds {
     uint32_t ballots, data, crashes, dups, times, beats, handovers, fetches, configs, learners;
     bool leases, impatient;
+    uint32_t witness; /* a replica's id, or 0 */
     uint32_t losses, reads;
 };
 

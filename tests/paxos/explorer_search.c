@@ -2,7 +2,7 @@
  * first, or takes random walks. explorer.c defines the states and the checked properties.
  *
  *    explorer [--ballots N] [--data N] [--crashes N] [--dups N] [--fetches N] [--leases]
- *             [--configs N] [--learners 0] [--losses N] [--impatient] [--reads N]
+ *             [--configs N] [--learners 0] [--losses N] [--impatient] [--reads N] [--witness ID]
  *             [--walks N] [--seed S] [--max-states N]
  *
  * --walks samples random paths, for bounds that are too wide for an exhaustive search. The exit
@@ -227,6 +227,8 @@ int main(int argc, char **argv)
             bound.handovers = (uint32_t)v;
         else if (!strcmp(a, "--configs"))
             bound.configs = N == 3 ? 0 : (uint32_t)v;
+        else if (!strcmp(a, "--witness"))
+            bound.witness = (uint32_t)v;
         else if (!strcmp(a, "--learners"))
             bound.learners = (uint32_t)v;
         else if (!strcmp(a, "--walks"))

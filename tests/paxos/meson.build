@@ -28,6 +28,8 @@ test('paxos explorer resignation', paxos_explorer, args: ['--handovers', '1', '-
   suite: ['explorer', 'verify'], timeout: 300)
 test('paxos explorer power cut', paxos_explorer, args: ['--losses', '1', '--crashes', '0', '--dups', '0', '--fetches', '0'],
   suite: ['explorer', 'verify'], timeout: 300)
+test('paxos explorer power cut with a witness', paxos_explorer, args: ['--losses', '1', '--witness', '3', '--crashes', '0', '--dups', '0',
+  '--fetches', '0'], suite: ['explorer', 'verify'], timeout: 300)
 test('paxos explorer power cut walks', paxos_explorer, args: ['--losses', '1', '--ballots', '3', '--data', '3', '--walks', '100000'],
   suite: ['explorer', 'verify'], timeout: 300)
 test('paxos explorer two histories', paxos_explorer, args: ['--losses', '1', '--impatient', '--data', '2', '--crashes', '0', '--dups', '0',

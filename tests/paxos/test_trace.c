@@ -1322,6 +1322,24 @@ TEST(a_doubting_replica_supports_a_leader_only_if_the_others_have_promised_no_mo
     node_end(&n);
 }
 
+/* The witness votes, and the learner may have forgotten its promotion. */
+TEST(a_doubting_witness_or_learner_also_waits_for_the_other_voters)
+{
+    for (uint16_t id = 3; id <= 4; id++) {
+        NODE(n, .id = id, .config = id == 3 ? 'f' : 'e');
+        paxos_doubt_log(&n.px, UINT64_MAX);
+        node_recv(&n, ACCEPT(.from = 2, .ballot = B(1, 2), ENTRIES(NOOP(1, B(1, 2)))));
+        assert_true(n.px.last == 0 && paxos_confirms(&n.px, n.now) == 0);
+        node_recv(&n, NACK(.from = 1, .ballot = B(1, id), .promised = B(1, 2)));
+        assert_true(paxos_confirms(&n.px, n.now) == B(1, 2));
+        /* The voters of a later configuration may have promised more. */
+        node_recv(&n, ACCEPT(.from = 2, .ballot = B(1, 2), .config = 5, .chosen = 5,
+                             ENTRIES(NOOP(1, B(1, 2)))));
+        assert_true(n.px.last == 0 && paxos_confirms(&n.px, n.now) == 0);
+        node_end(&n);
+    }
+}
+
 static void apply_a_at_2(struct node *n)
 {
     node_recv(n, ACCEPT(.from = 2, .ballot = B(1, 2), .chosen = 2,
