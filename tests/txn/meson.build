@@ -86,3 +86,6 @@ test('order mutants', find_program('order_mutants.sh'), args: order_explorer, su
 receipt_explorer = executable('receipt_explorer', 'receipt_explorer.c', c_args: [hot_args, '-DSYNOD_MUTANTS'],
   include_directories: [test_inc, inc], dependencies: [base_dep])
 test('receipt explorer', receipt_explorer, suite: 'explorer', timeout: 300)
+
+test('search model', executable('search_model', 'search_model.c', c_args: hot_args,
+  include_directories: [test_inc, inc], dependencies: [base_dep]), suite: ['explorer', 'verify'], timeout: 300)
