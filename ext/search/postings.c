@@ -318,7 +318,8 @@ bool postings_add_expired(struct postings *p)
     const struct view *v = view_of(p);
     uint8_t never[8] = {0}, end[8];
     if (!p->anchor->counts.expiring) return true;
-    be64_put(end, v->lifetime.tracked ? UINT64_MAX : (uint64_t)view_expiry_ms(v));
+    bool is_tracked = v->lifetime.tracked && v->lifetime.until_ms > view_expiry_ms(v);
+    be64_put(end, (uint64_t)(is_tracked ? v->lifetime.until_ms : view_expiry_ms(v)));
     return rows_each_posting(p->rows, p->anchor, RECORD_EXPIRY_FIELD, bytes_of(never, 8),
                              bytes_of(end, 8), false, mark_expired, p);
 }

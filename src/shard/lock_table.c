@@ -596,6 +596,7 @@ static void grant_items(struct lock_table *l, struct lock_owner *o, struct bytes
     const struct lock_owner before = *o;
     struct reader r = reader_of(items);
     for (struct lock_item i; locks_next_item(&r, &i);) lock_grant(l, o, i);
+    if (o->prefixes.size != before.prefixes.size) o->overruled_ms = l->left_out_ms;
     if (o->locks != before.locks || o->prefixes.size != before.prefixes.size ||
         group_locked_dbs(o) != group_locked_dbs(&before))
         advance_since(o, l->left_out_ms);
@@ -672,11 +673,11 @@ struct lock_owner *locks_restore(struct lock_table *l, struct txn_id id, uint64_
 
 void locks_copy(struct lock_table *to, const struct lock_table *from)
 {
-    to->overruled_ms = from->overruled_ms;
     for (const struct lock_owner *o = from->first; o; o = o->next) {
         if (!o->locks && !locks_many(o)) continue;
         struct lock_owner *copy = owner_begin(to, o->id, o->start, LOCK_OPEN);
         copy->since_ms = o->since_ms;
+        copy->overruled_ms = o->overruled_ms;
         copy->token = o->token;
         copy->dbs = o->dbs;
         to->scanners += locks_many(copy);
@@ -859,28 +860,61 @@ bool locks_read_by(const struct lock_table *l, uint8_t db, struct bytes key, int
     return false;
 }
 
-/* Returns true if `o` may have read a key that has one of the searcher's prefixes. */
-static bool reads_prefixes(const struct lock_owner *o, const struct lock_owner *searcher)
+static bool has_prefix_of(const struct lock_owner *wide, const struct lock_owner *narrow)
 {
-    const struct lock *k = o->locks;
-    while (k && !has_prefix(searcher, k->db, bytes_of(k->key, k->size))) k = k->next;
-    return k || o->searches || o->dbs.scanned & 1;
+    for (struct reader r = reader_of(buf_bytes(&narrow->prefixes)); reader_remaining(&r);)
+        if (has_prefix(wide, narrow->prefix_db, reader_blob(&r))) return true;
+    return false;
 }
 
-void locks_end_search(struct lock_table *l, struct lock_owner *o, int64_t ms, int64_t live_until_ms)
+/* Returns true if `o` may read a key that has one of the searcher's prefixes, as of before `ms`. */
+static bool reads_before(const struct lock_owner *o, const struct lock_owner *searcher, int64_t ms)
 {
-    if (live_until_ms < o->live_until_ms) o->live_until_ms = live_until_ms;
-    if (o->live_until_ms < l->overruled_ms) return locks_abort(l, o, LOCK_LOSS_SEARCH);
+    if (o == searcher || (o->since_ms >= ms && o->live_until_ms >= ms)) return false;
+    const struct lock *k = o->locks;
+    while (k && !has_prefix(searcher, k->db, bytes_of(k->key, k->size))) k = k->next;
+    return k || o->dbs.scanned >> searcher->prefix_db & 1 || has_prefix_of(o, searcher) ||
+           has_prefix_of(searcher, o);
+}
+
+bool locks_settle_must_wait(const struct lock_table *l, const struct lock_owner *o, int64_t ms)
+{
+    for (const struct lock_owner *other = l->first; other; other = other->next) {
+        bool may_starve = other->start <= l->overruled_start && other->start < o->start &&
+                          !other->active_at && !other->bypassed;
+        /* Readers may still pass a committing transaction in its other groups. */
+        if ((other->committing ? other->live_until_ms < ms : may_starve) &&
+            reads_before(other, o, ms))
+            return true;
+    }
+    return false;
+}
+
+static void abort_if_overruled(struct lock_table *l, struct lock_owner *o)
+{
+    if (o->live_until_ms >= o->overruled_ms) return;
+    ASSERT(!o->committing);
+    if (!o->active_at && o->start > l->overruled_start) l->overruled_start = o->start;
+    locks_abort(l, o, LOCK_LOSS_SEARCH);
+}
+
+void locks_settle(struct lock_table *l, struct lock_owner *o, int64_t ms)
+{
+    if (ms > l->left_out_ms) l->left_out_ms = ms;
     advance_since(o, ms);
-    l->overruled_ms = l->left_out_ms;
     for (struct lock_owner *other = l->first, *next; other; other = next) {
         next = other->next;
-        if (other == o || other->live_until_ms >= l->left_out_ms || !reads_prefixes(other, o))
-            continue;
-        /* Readers may still pass a committing transaction in its other groups. */
-        if (other->committing) return locks_abort(l, o, LOCK_LOSS_SEARCH);
-        locks_abort(l, other, LOCK_LOSS_SEARCH);
+        if (!reads_before(other, o, ms)) continue;
+        advance_since(other, ms);
+        if (ms > other->overruled_ms) other->overruled_ms = ms;
+        if (!other->committing) abort_if_overruled(l, other);
     }
+}
+
+void locks_end_search(struct lock_table *l, struct lock_owner *o, int64_t live_until_ms)
+{
+    if (live_until_ms < o->live_until_ms) o->live_until_ms = live_until_ms;
+    if (!o->committing) abort_if_overruled(l, o);
 }
 
 /* Compares hashes only: after a collision the waiter sleeps until the other key is released. */

@@ -101,6 +101,8 @@ struct lock_owner {
      * INT64_MAX if there is none, and 0 if the transaction was restored after a leader change. */
     int64_t live_until_ms;
     int64_t snapshot_ms; /* The time of the latest database snapshot since it took its locks. */
+    /* Another search may have left out the data under its locks that expired before this time. */
+    int64_t overruled_ms;
     /* The highest log position whose writes the transaction has read, or 0. The caller maintains it
      * until the transaction is prepared (two-phase commit). */
     uint64_t read_position;
@@ -162,9 +164,8 @@ struct lock_table {
     /* A reply has left out stored data that expired just before this time, on the group's clock.
      * The caller raises it. */
     int64_t left_out_ms;
-    /* Its value at the latest search that keeps its locks. Only such a search leaves out
-     * data that another transaction's lock keeps visible. */
-    int64_t overruled_ms;
+    /* The latest start time of a transaction that has lost its locks to the time of a search. */
+    uint64_t overruled_start;
     struct lock_losses *losses; /* Recent calls of locks_abort; NULL before the first. */
     struct lock_snapshot {      /* The caller's notes on the previous database snapshot. */
         uint64_t newer_start;   /* Transactions with an earlier start time are older than it. */
@@ -290,12 +291,15 @@ bool locks_items_cover(struct bytes wide, struct bytes other);
 /* Call when the transaction begins to commit. Aborts the readers that have passed it, the searches
  * that have bypassed it, and the transactions that its own searches have bypassed. */
 void locks_abort_bypassing(struct lock_table *l, const struct lock_owner *o);
-/* Call when a search whose transaction keeps its locks has read the group at the time `ms`. The
- * data that it has found live expires at `live_until_ms` or later. Aborts `o` if it has seen data
- * alive which may have been left out as expired since then. The same applies
- * to the other readers of its index. If one of them is committing, `o` is aborted instead. */
-void locks_end_search(struct lock_table *l, struct lock_owner *o, int64_t ms,
-                      int64_t live_until_ms);
+/* Returns true if the search `o` must wait before locks_settle: for a transaction that cannot be
+ * aborted, or for an older one that searches could starve. */
+bool locks_settle_must_wait(const struct lock_table *l, const struct lock_owner *o, int64_t ms);
+/* Lets the search `o` leave out all data that has expired before `ms`. No lock keeps that data
+ * visible any longer, and the transactions that have seen it alive are aborted. */
+void locks_settle(struct lock_table *l, struct lock_owner *o, int64_t ms);
+/* Call when a search has read the group. The data that it has found live expires at `live_until_ms`
+ * or later. Aborts `o` if another search may have left out such data. */
+void locks_end_search(struct lock_table *l, struct lock_owner *o, int64_t live_until_ms);
 /* Releases the transaction's prefix locks. It keeps its entry and its token. */
 void locks_release_prefixes(struct lock_table *l, struct lock_owner *o);
 /* Releases all locks of a transaction, removes it from the lock table and frees its entry `o`. */

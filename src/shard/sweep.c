@@ -118,6 +118,11 @@ uint64_t sweep_due_ms(const struct shard *s)
     return s->sweep.slot || s->sweep.from.size ? 0 : s->sweep.first_ms;
 }
 
+uint64_t sweep_first_expiry_ms(const struct shard *s)
+{
+    return layers_damage(s->layers)->count ? 0 : sweep_due_ms(s);
+}
+
 uint64_t sweep_slot_due_ms(const struct shard *s, uint16_t slot)
 {
     return *hint_of(s, slot);

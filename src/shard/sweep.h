@@ -91,6 +91,8 @@ enum sweep_result sweep_step(struct shard *s, struct view *v, struct sweep_step 
 /* Returns the time (ms since 1970) after which the background scan for expired keys may find any,
  * or 0 if the scan should run now. */
 uint64_t sweep_due_ms(const struct shard *s);
+/* Returns a time before which no stored data expires, including that of pending writes. */
+uint64_t sweep_first_expiry_ms(const struct shard *s);
 /* Returns the hint of one of the shard's slots. */
 uint64_t sweep_slot_due_ms(const struct shard *s, uint16_t slot);
 /* Adds the number of keys that active expiry has deleted to `*keys`, once all those deletions are

@@ -293,6 +293,8 @@ struct view_lifetime {
     bool must_keep; /* Expired data may not be deleted now. Set by the runner. */
     /* That data stays expired only if its group's log reaches this time (view_note_kept); or 0. */
     int64_t log_ms;
+    /* For a search: nothing that it can read expires before this time. Set by the runner. */
+    uint64_t due_ms;
 };
 
 /* Lets the runner account for the memory of a long command while it grows, and stop it. */

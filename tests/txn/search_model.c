@@ -208,9 +208,9 @@ static void visit(struct search *m, const struct state *s)
 }
 
 static const struct role scenarios[][OPS] = {
-    {{SEARCH}, {SET, 0}, {GET, 0}, {GET, 1}},   {{SEARCH}, {SET, 0}, {TXN, 1}, {GET, 0}},
-    {{SEARCH}, {TXN, 0}, {TXN, 1}, {GET, 0}},   {{SEARCH}, {SEARCH}, {SET, 0}, {GET, 1}},
-    {{SEARCH}, {SEARCH}, {GET, 0}, {GET, 1}},   {{SEARCH}, {SEARCH}, {SET, 0}, {TXN, 1}},
+    {{SEARCH}, {SET, 0}, {GET, 0}, {GET, 1}}, {{SEARCH}, {SET, 0}, {TXN, 1}, {GET, 0}},
+    {{SEARCH}, {TXN, 0}, {TXN, 1}, {GET, 0}}, {{SEARCH}, {SEARCH}, {SET, 0}, {GET, 1}},
+    {{SEARCH}, {SEARCH}, {GET, 0}, {GET, 1}}, {{SEARCH}, {SEARCH}, {SET, 0}, {TXN, 1}},
 };
 static const uint8_t expiries[][GROUPS] = {{0, 0}, {0, 1}, {1, 0}};
 

@@ -446,8 +446,8 @@ TEST(a_merge_waits_for_an_index_that_only_the_right_group_has_created)
 
 /* ---- expiry ---- */
 
-/* The transaction may write what it has seen, and commits after the other search has replied. */
-TEST(a_key_stays_visible_to_searches_while_a_transaction_that_found_it_is_open)
+/* The transaction would write what it has seen after the plain search has replied. */
+TEST(a_search_inside_multi_runs_again_if_a_plain_one_has_left_out_its_key)
 {
     struct cluster c;
     cluster_init(&c, 3, GROUPS, 3);
@@ -457,9 +457,8 @@ TEST(a_key_stays_visible_to_searches_while_a_transaction_that_found_it_is_open)
     client_sendf(first, "MULTI\r\n" COUNT "\r\nSET seen 2\r\nEXEC");
     cluster_run(&c, 500);
     slow_cluster = NULL;
-    check_within(second, COUNT, "*1\r\n:2\r\n", 200);
-    client_expect(first, OK QUEUED QUEUED "*2\r\n*1\r\n:2\r\n" OK);
-    client_check(second, COUNT, "*1\r\n:1\r\n");
+    check_within(second, COUNT, "*1\r\n:1\r\n", 200);
+    client_expect(first, OK QUEUED QUEUED "*2\r\n*1\r\n:1\r\n" OK);
     cluster_deinit(&c);
 }
 
@@ -685,6 +684,169 @@ static void set_distance(struct cluster *c, uint32_t group, uint32_t other, uint
 {
     uint32_t a = cluster_leader(c, group), b = cluster_leader(c, other);
     world_link(c->w, a, b)->latency_ns = world_link(c->w, b, a)->latency_ns = ms * NS_MS;
+}
+
+/* The search locks the group of {a} after 40 ms. It fixes its time after 80 ms, and its next
+ * request reaches that group after 120 ms. Returns after 90 ms. */
+static struct client *begin_distant_search(struct cluster *c)
+{
+    struct client *k = client_open(c, cluster_leader(c, 1));
+    client_check(k, COUNT, "*1\r\n:2\r\n");
+    set_distance(c, 1, 3, 40);
+    client_sendf(k, COUNT);
+    cluster_run(c, 90);
+    return k;
+}
+
+static int read_count(struct client *k)
+{
+    SCOPED_BUF reply = {};
+    struct bytes got = client_reply(k, &reply);
+    assert_int_equal(got.data[0], '*');
+    return got.data[5] - '0';
+}
+
+/* Writes a third document, and then counts. */
+static int count_after_write(struct client *k)
+{
+    client_check(k, "HSET d:{b}2 t x", ":1\r\n");
+    client_sendf(k, COUNT);
+    return read_count(k);
+}
+
+/* A count of 1 lacks the write and d:{a}. A count of 3 has both, so no order explains the two. */
+TEST(a_search_does_not_leave_out_a_key_that_its_lock_has_shown_after_a_later_write)
+{
+    struct cluster c;
+    cluster_init(&c, GROUPS, GROUPS, 1);
+    struct client *k = create_index(&c);
+    client_check(k, "PEXPIRE d:{a} 60", ":1\r\n");
+    struct client *distant = begin_distant_search(&c);
+    int later = count_after_write(k), earlier = read_count(distant);
+    cluster_deinit(&c);
+    assert_false(earlier == 1 && later == 3);
+}
+
+/* The transaction could otherwise read the write and commit, before the search reads its group. */
+TEST(a_search_aborts_the_readers_of_an_expired_key_before_any_write_follows_it)
+{
+    struct cluster c;
+    cluster_init(&c, GROUPS, GROUPS, 1);
+    struct client *k = create_index(&c), *reader = client_open(&c, 0);
+    client_check(k, "PEXPIRE d:{a} 60", ":1\r\n");
+    client_check(reader, "BEGIN\r\nHEXISTS d:{a} t", OK ":1\r\n");
+    cluster_run(&c, 70);
+    struct client *distant = client_open(&c, cluster_leader(&c, 1));
+    set_distance(&c, 1, 3, 40);
+    client_sendf(distant, COUNT);
+    cluster_run(&c, 130);
+    client_check(reader, "COMMIT", "-TXNABORT ");
+    assert_int_equal(count_after_write(k), 2);
+    assert_int_equal(read_count(distant), 1);
+    cluster_deinit(&c);
+}
+
+/* The messages of the transaction to the group of {c} take 80 ms. */
+TEST(a_search_does_not_leave_out_a_key_before_a_commit_that_has_listed_it, CI)
+{
+    int undecided = 0;
+    for (int expiry_ms = 100; expiry_ms < 300; expiry_ms += 20) {
+        struct cluster c;
+        SCOPED_BUF reply = {};
+        cluster_init(&c, GROUPS, GROUPS, 1);
+        struct client *k = create_index(&c), *writer = client_open(&c, cluster_leader(&c, 2));
+        client_sendf(k, "PEXPIRE d:{a} %d", expiry_ms);
+        client_expect(k, ":1\r\n");
+        world_link(c.w, cluster_leader(&c, 2), cluster_leader(&c, 1))->latency_ns = 80 * NS_MS;
+        client_sendf(writer, "MULTI\r\nKEYS d:{a}\r\nSET {c}seen 1\r\nEXEC");
+        cluster_run(&c, (uint64_t)expiry_ms + 5);
+        client_check(k, COUNT, "*1\r\n:1\r\n");
+        client_sendf(k, "EXISTS {c}seen");
+        if (bytes_equal(client_reply(k, &reply), BYTES(":0\r\n")) && ++undecided)
+            client_expect(writer, OK QUEUED QUEUED "*2\r\n*0\r\n" OK);
+        cluster_deinit(&c);
+    }
+    assert_true(undecided > 0);
+}
+
+/* The time of group 2 is ahead, and the search adopts it. No lock keeps anything visible. */
+TEST(a_search_does_not_leave_out_a_key_that_a_slower_clock_has_shown_after_a_later_write)
+{
+    struct cluster c;
+    SCOPED_BUF reply = {};
+    cluster_init(&c, GROUPS, GROUPS, 1);
+    struct client *k = create_index(&c), *distant = client_open(&c, cluster_leader(&c, 1));
+    cluster_run(&c, 1000);
+    client_check(distant, COUNT, "*1\r\n:2\r\n");
+    client_check(k, "PEXPIRE d:{a} 50", ":1\r\n");
+    cluster_advance_group_time(&c, 2, 70);
+    set_distance(&c, 1, 3, 10);
+    client_sendf(distant, COUNT);
+    cluster_run(&c, 22);
+    client_check(k, "HSET d:{b}2 t x", ":1\r\n");
+    client_sendf(k, "EXISTS d:{a}");
+    bool exists = bytes_equal(client_reply(k, &reply), BYTES(":1\r\n"));
+    int earlier = read_count(distant);
+    cluster_deinit(&c);
+    assert_false(earlier == 1 && exists);
+}
+
+/* Each search locks one group late, and reads that group early. */
+TEST(two_searches_agree_on_which_of_two_keys_has_expired_first)
+{
+    struct cluster c;
+    SCOPED_BUF x = {}, y = {};
+    const char *search = "FT.SEARCH ix @t:{x} NOCONTENT";
+    cluster_init(&c, GROUPS, GROUPS, 1);
+    struct client *k = create_index(&c);
+    struct client *first = client_open(&c, cluster_leader(&c, 0));
+    struct client *second = client_open(&c, cluster_leader(&c, 1));
+    client_check(k, "DEL d:{b}\r\nHSET d:{d} t x", ":1\r\n:1\r\n");
+    client_check(first, COUNT, "*1\r\n:2\r\n");
+    client_check(second, COUNT, "*1\r\n:2\r\n");
+    client_check(k, "PEXPIRE d:{a} 20\r\nPEXPIRE d:{d} 20", ":1\r\n:1\r\n");
+    set_distance(&c, 0, 3, 40), set_distance(&c, 1, 2, 40);
+    client_sendf(first, "%s", search), client_sendf(second, "%s", search);
+    cluster_run(&c, 30);
+    set_distance(&c, 0, 3, 1), set_distance(&c, 1, 2, 1);
+    set_distance(&c, 0, 2, 40), set_distance(&c, 1, 3, 40);
+    struct bytes a = client_reply(first, &x), b = client_reply(second, &y);
+    cluster_deinit(&c);
+    assert_false(a.data[5] == '1' && b.data[5] == '1' && !bytes_equal(a, b));
+}
+
+/* KEYS fixes its time after 80 ms, and reads the group of {a} after 120 ms. */
+TEST(keys_runs_again_if_a_later_search_has_left_out_a_key_that_is_live_at_its_time)
+{
+    struct cluster c;
+    cluster_init(&c, GROUPS, GROUPS, 1);
+    struct client *k = create_index(&c), *distant = client_open(&c, cluster_leader(&c, 1));
+    client_check(k, "PEXPIRE d:{a} 100", ":1\r\n");
+    set_distance(&c, 1, 3, 40);
+    client_sendf(distant, "KEYS d:{a}");
+    cluster_run(&c, 105);
+    client_check(k, COUNT, "*1\r\n:1\r\n");
+    assert_int_equal(distant->got.size, 0);
+    client_expect(distant, "*0\r\n");
+    cluster_deinit(&c);
+}
+
+TEST(a_search_needs_one_more_round_only_if_data_has_expired)
+{
+    uint64_t took_ms[2];
+    for (int has_expired = 0; has_expired < 2; has_expired++) {
+        struct cluster c;
+        cluster_init(&c, GROUPS, GROUPS, 1);
+        struct client *k = create_index(&c), *distant = client_open(&c, cluster_leader(&c, 1));
+        cluster_run(&c, 1000);
+        client_check(k, has_expired ? "PEXPIRE d:{a} 60" : "PEXPIRE d:{a} 60000", ":1\r\n");
+        set_distance(&c, 1, 3, 40);
+        uint64_t began_ms = now_ms(&c);
+        client_check(distant, COUNT, has_expired ? "*1\r\n:1\r\n" : "*1\r\n:2\r\n");
+        took_ms[has_expired] = now_ms(&c) - began_ms;
+        cluster_deinit(&c);
+    }
+    assert_in_range(took_ms[1] - took_ms[0], 70, 100);
 }
 
 /* A key expires every 2 ms, and near searches run without a pause. */

@@ -233,6 +233,14 @@ bool replica_log_time(struct group *g, const struct command *cmd, const struct c
     return true;
 }
 
+bool replica_raise_time(struct group *g, const struct command *cmd, int64_t time_ms)
+{
+    if (group_time_ms(g) >= time_ms) return true;
+    if (!can_log_time(g, cmd, time_ms) || !shard_mark_time(g->shard, time_ms)) return false;
+    (void)group_barrier(g, g->shard->next, true); /* replicates the entry */
+    return true;
+}
+
 /* Makes the command wait or fail if replica_log_time would fail after it. */
 static void check_log_time(const struct evaluation *r, struct view *v)
 {
@@ -322,6 +330,7 @@ static void run_command(void *ctx, struct view *v)
         v->leader.group = r->group->id;
         v->leader.leadership = r->group->leadership.ballot;
         if (r->command->fn == txn_prepare) v->leader.commit_ms = group_commit_ms(r->group);
+        if (r->command->fn == txn_lock) v->lifetime.due_ms = sweep_first_expiry_ms(r->group->shard);
     }
     v->changes.may_refuse = true;
     if (leader_hooks_any(r->group)) leader_hooks_prepare_view(r->group, r->command, v);

@@ -442,6 +442,9 @@ bool replica_is_repeatable(const struct command *cmd);
  * the command must not reply. */
 bool replica_log_time(struct group *g, const struct command *cmd, const struct cmd_args *a,
                       const struct view *v, uint64_t *position);
+/* Makes the group's time at least `time_ms`, for the command `cmd`. Returns false if that needs a
+ * log entry, and the group cannot write now. */
+bool replica_raise_time(struct group *g, const struct command *cmd, int64_t time_ms);
 /* Returns the estimated CPU time in ns that the command may use on the event loop before it is
  * moved to a background thread or, for a script, to its own stack; UINT64_MAX if it cannot be
  * moved. */

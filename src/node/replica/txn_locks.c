@@ -185,7 +185,7 @@ static void before_search(struct group *g, uint64_t age)
     bypass_interactive(g, age);
     bypass_stalled(g);
     if (!g->locks.skipped_by || !g->locks.searchers || n->now < g->txn_pause.until) return;
-    g->txn_pause = (struct txn_pause){n->now + SEARCH_PAUSE + node_cluster_allowance(n), age,
+    g->txn_pause = (struct txn_pause){n->now + SEARCH_PAUSE + 2 * node_cluster_allowance(n), age,
                                       g->locks.skipped_by};
     g->locks.skipped_by = 0;
 }
@@ -275,6 +275,22 @@ static bool is_delayed(struct group *g, const struct lock_args *lock, struct loc
     return false;
 }
 
+/* Rules E1 and E2 for a request of a search at a fixed time. Returns false if it must wait. */
+static bool settle_expiry(struct group *g, const struct command *cmd, const struct lock_args *lock)
+{
+    struct lock_owner *o = locks_find(&g->locks, lock->id);
+    int64_t time_ms = lock->page.time_ms;
+    uint32_t owners = g->locks.owners;
+    if (!o || !o->searches || sweep_first_expiry_ms(g->shard) >= (uint64_t)time_ms) return true;
+    if (!replica_raise_time(g, cmd, time_ms) || locks_settle_must_wait(&g->locks, o, time_ms)) {
+        group_mark_active(g); /* retries it at the next tick */
+        return false;
+    }
+    locks_settle(&g->locks, o, time_ms);
+    if (g->locks.owners < owners) group_signal(g, WAIT_LOCK);
+    return true;
+}
+
 static bool lock_may_run(struct group *g, const struct command *cmd, const struct cmd_args *a,
                          uint64_t arrived_at, struct lock_claim **claim)
 {
@@ -286,6 +302,7 @@ static bool lock_may_run(struct group *g, const struct command *cmd, const struc
         !locks_find(&g->locks, lock.id))
         return false;
     if (is_delayed(g, &lock, claim)) return false;
+    if (lock.page.traits & PAGE_NEEDS_LOCK && !settle_expiry(g, cmd, &lock)) return false;
     if (lock.only_reads) mark_slow_writers(g, &lock);
     observe_ages(g);
     bool may = lock_in_order(g, cmd, a, &lock, claim);

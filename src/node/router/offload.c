@@ -557,6 +557,7 @@ static void pin_search(struct offload *a, struct group *g)
     locks_copy(&a->locks, &g->locks);
     a->locks.newest = g->locks.newest;
     a->live_until_ms = 0;
+    a->view.lifetime.due_ms = sweep_first_expiry_ms(g->shard);
     if (!o) return;
     if (o->attachment) {
         search_pin_swap((struct search_pin *)o->attachment, a);
@@ -624,16 +625,6 @@ static void follow_token(struct offload *a, const struct group *g)
     a->after_position = g->shard->written_high;
 }
 
-/* Writes may follow a search as soon as its state is pinned, and must not find data live that it
- * leaves out. Returns false if the group's time is behind the search's and cannot be raised now. */
-static bool catch_up_with_search(const struct offload *a, struct group *g)
-{
-    const struct request *r = a->r;
-    uint64_t position;
-    return !searcher_of(r, g) || group_time_ms(g) >= lock_args_decode(&r->args).page.time_ms ||
-           replica_log_time(g, r->command, &r->args, &a->view, &position);
-}
-
 bool offload_step(struct request *r, struct group *g)
 {
     struct offload *a = r->offload.state;
@@ -650,7 +641,7 @@ bool offload_step(struct request *r, struct group *g)
         a->after_position = g->shard->written_high;
     }
     if (r->command->kind == CMD_IS_LOCK) follow_token(a, g);
-    if (g->shard->applied < a->after_position || !catch_up_with_search(a, g)) return true;
+    if (g->shard->applied < a->after_position) return true;
     pin_state(a, g);
     a->job.work = (struct io_work){.run = run, .done = done, .ctx = a, .client_waiting = true};
     a->job.user_id = r->caller.user_id;

@@ -369,6 +369,8 @@ static bool list_one(void *ctx, uint64_t cursor, const struct object *o)
     if (l->count == l->limit) return false;
     if ((l->all ? o->key.data != NULL : is_listed(l->view, o)) &&
         scan_matches(l->view, &l->options, o->key)) {
+        if (l->view->lifetime.tracked && o->expire_ms >= l->view->now_ms)
+            view_note_lifetime(l->view, o->expire_ms);
         reply_bulk(&l->items, o->key);
         l->count++;
     }

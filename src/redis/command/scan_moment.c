@@ -20,19 +20,17 @@ static void answer_count(struct view *v, struct bytes, struct buf *answer)
 static void answer_keys(struct view *v, struct bytes request, struct buf *answer)
 {
     struct reader r = reader_of(request);
-    bool lists = reader_u8(&r), was_locking = v->locking;
+    bool lists = reader_u8(&r);
     struct bytes pattern = reader_blob(&r);
     bool is_restricted = reader_u8(&r);
     struct selector rules = {.keys = buf_copy(reader_blob(&r)), .databases = 1ULL << v->db};
     const struct user reader = {.selector = &rules, .selectors = 1}, *caller = v->user;
     SCOPED_BUF keys = {};
     v->user = is_restricted ? &reader : nullptr;
-    v->locking = false; /* It judges expiry like a scan without locks. */
     buf_u64(answer,
             lists ? scan_list_keys(v, pattern, &(struct reply){&keys, 2, v}) : scan_count_keys(v));
     buf_append_bytes(answer, buf_bytes(&keys));
     v->user = caller;
-    v->locking = was_locking;
     buf_deinit(&rules.keys);
 }
 

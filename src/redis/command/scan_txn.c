@@ -84,8 +84,12 @@ static bool is_live(const struct view *v, const struct object *o)
 static bool add_if_matching(void *ctx, uint64_t cursor, const struct object *o)
 {
     struct found *f = ctx;
-    if (cursor < f->next && scan_matches(f->view, &f->options, o->key)) found_add(f, o);
-    return cursor < f->next;
+    if (cursor >= f->next) return false;
+    if (!scan_matches(f->view, &f->options, o->key)) return true;
+    if (f->view->locking && o->expire_ms >= f->view->now_ms)
+        view_note_lifetime(f->view, o->expire_ms);
+    found_add(f, o);
+    return true;
 }
 
 /* ---- the type of page ---- */

@@ -88,25 +88,25 @@ static void put_catalog(struct view *v, struct buf *out)
     (void)remote_rows_encode(v, buf_bytes(&key), (struct bytes){0}, false, SIZE_MAX, out);
 }
 
-/* The transaction's own locks must not keep a key alive for it (scatter_is_expired). If it keeps
- * them, no other lock may do so either, because that lock may end before the transaction does. */
-static void answer_at(struct view *v, struct lock_owner *o, struct bytes page, struct buf *answer)
+/* No lock keeps expired data visible here (E2). The lifetime of the live data is for
+ * locks_end_search. A search that unlocks now can no longer be overruled by a later time. */
+static void answer_at(struct view *v, const struct lock_owner *o, struct bytes page,
+                      struct buf *answer)
 {
     struct reader r = reader_of(keys_suffix(page, SCATTER_PAGE_HEAD));
-    int64_t now_ms = v->now_ms, since_ms = o->since_ms;
-    if (!scatter_page_is_locked(page))
-        (void)reader_blob(&r);
-    else
-        v->now_ms = (int64_t)reader_u64(&r);
     struct lock_table *locks = v->leader.locks;
-    if (scatter_page_mode(page) == SCATTER_KEEPS_LOCK) {
-        v->leader.locks = NULL;
-        v->lifetime.tracked = true; /* for locks_end_search */
+    int64_t now_ms = v->now_ms;
+    if (!scatter_page_is_locked(page)) {
+        (void)reader_blob(&r);
+    } else {
+        bool unlocks = scatter_page_mode(page) != SCATTER_KEEPS_LOCK;
+        v->now_ms = (int64_t)reader_u64(&r);
+        v->lifetime.tracked = !unlocks || o->overruled_ms > v->now_ms;
+        if (unlocks && v->lifetime.tracked) view_note_lifetime(v, o->overruled_ms);
     }
-    o->since_ms = INT64_MAX;
+    v->leader.locks = nullptr;
     compute_answer(v, page.data[4], reader_take(&r, reader_remaining(&r)), answer);
     v->leader.locks = locks;
-    o->since_ms = since_ms;
     v->now_ms = now_ms;
 }
 
@@ -125,7 +125,7 @@ static bool page_build(struct view *v, struct lock_owner *o, struct bytes page, 
         buf_u16(&value, v->slot_hi);
         buf_append_bytes(&value, buf_bytes(&answer));
         remote_rows_encode_one(page, buf_bytes(&value), out);
-        if (page.data[4] == SCATTER_SLOTS) put_catalog(v, out);
+        if (page.data[4] == SCATTER_SLOTS && !scatter_page_is_locked(page)) put_catalog(v, out);
     }
     buf_deinit(&value);
     buf_deinit(&answer);
@@ -194,6 +194,19 @@ static bool answer_here(struct view *v, const struct scatter *s, struct scatter_
     return !v->missed;
 }
 
+/* E4. An empty page makes each group adopt the search's time while all are still locked. */
+static bool settle_time(struct view *v)
+{
+    SCOPED_BUF page = {};
+    struct scatter_parts parts = {};
+    if (v->lifetime.due_ms >= (uint64_t)v->now_ms) return true;
+    page_begin(&page, SCATTER_KEEPS_LOCK, SCATTER_SLOTS);
+    buf_u64(&page, (uint64_t)v->now_ms);
+    bool is_settled = read_pages(v, &page, &parts);
+    scatter_parts_deinit(&parts);
+    return is_settled;
+}
+
 bool scatter_read(struct view *v, const struct scatter *s, struct scatter_parts *out)
 {
     SCOPED_BUF page = {0};
@@ -205,6 +218,7 @@ bool scatter_read(struct view *v, const struct scatter *s, struct scatter_parts 
         buf_blob(&page, s->prefixes);
     } else {
         bool unlocks = v->ends_transaction;
+        if (unlocks && !settle_time(v)) return false;
         page_begin(&page,
                    !unlocks  ? SCATTER_KEEPS_LOCK
                    : s->last ? SCATTER_UNLOCKS

@@ -75,9 +75,9 @@ bool scatter_get_catalog(struct view *v, struct bytes *row);
 bool scatter_lock_catalog(struct view *v, struct scatter_parts *out);
 
 /* Returns true if an answer must leave out data of `key` that expires at `expire_ms`, which is -1
- * for never. As in KEYS, the data stays visible while another transaction that may have seen it
- * holds its locks, because that transaction may be ordered later (guarantee G9). A search that
- * keeps its own locks leaves the data out, and its group aborts that transaction instead. */
+ * for never. A search that runs at the only group's leader still shows the data while a transaction
+ * that may have seen it holds its locks (guarantee G9). Any other search aborts that transaction.
+ */
 bool scatter_is_expired(struct view *v, struct bytes key, int64_t expire_ms);
 
 /* Makes the command release its locks and run again soon, because the index is not ready. Once its

@@ -5,7 +5,7 @@
  *          mode takes a lock, or else the transaction's time:8, and then the request
  *   value: the slot after the group's last:2, and the answer
  *
- * A page of the kind SCATTER_SLOTS is followed by the group's catalog row.
+ * A page of the kind SCATTER_SLOTS that takes a lock is followed by the group's catalog row.
  *
  * The functions have no state, so any thread may call them. */
 #ifndef SYNOD_REDIS_INDEX_SCATTER_PAGE_H

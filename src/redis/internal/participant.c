@@ -311,14 +311,17 @@ static struct buf put_lock_head(struct view *v, const struct lock_owner *o,
                                 const struct lock_args *lock, struct buf *out)
 {
     struct lock_outcome s = {v, o->id};
+    bool has_due = lock->page.traits & PAGE_BLOCKS_WRITERS &&
+                   v->cluster_version >= TXN_LOCK_DUE_CLUSTER_VERSION;
     locks_items(lock->optional, note_optional, &s);
     multi_watched_each(lock->watches, check_watch, &s);
     buf_u64(out, o->token);
     buf_u64(out, (uint64_t)v->now_ms | (view_is_following(v) ? TXN_LOCK_FOLLOWING : 0) |
                      (v->follow.epoch & FOLLOW_STANDBY ? TXN_LOCK_STANDBY : 0) |
-                     (s.skipped.size ? TXN_LOCK_SKIPPED : 0) |
+                     (has_due ? TXN_LOCK_DUE : 0) | (s.skipped.size ? TXN_LOCK_SKIPPED : 0) |
                      (s.failed_watches.size ? TXN_LOCK_WATCH_FAILED : 0));
     buf_u64(out, v->leader.locks->newest);
+    if (has_due) buf_u64(out, v->lifetime.due_ms);
     if (s.skipped.size) buf_blob(out, buf_bytes(&s.skipped));
     if (s.failed_watches.size) buf_blob(out, buf_bytes(&s.failed_watches));
     buf_deinit(&s.skipped);
@@ -363,21 +366,13 @@ static bool has_lock_for(const struct lock_owner *o, const struct lock_args *loc
     return !(lock->page.traits & PAGE_NEEDS_LOCK) || (lock->token && o->searches);
 }
 
-/* A search in a transaction ignores the lock of a plain one, and may have left out data that would
- * be live at the plain search's time. The transaction then runs again, at a later time. */
-static bool is_outdated_search(const struct view *v, const struct lock_args *lock)
-{
-    return lock->page.traits & PAGE_UNLOCKS && lock->page.time_ms < v->leader.locks->overruled_ms;
-}
-
 void txn_lock(struct view *v, const struct cmd_args *a, struct reply *out)
 {
     struct lock_owner *o = owner_of(v, a);
     struct lock_args lock = lock_args_decode(a);
     SCOPED_BUF payload = {0};
     struct reading r = {v, &payload, .wants_leaves = lock.purpose == LOCK_FOR_BATCH};
-    if (!has_lock_for(o, &lock) || is_outdated_search(v, &lock))
-        return reply_lost(v, lock.token, out);
+    if (!has_lock_for(o, &lock)) return reply_lost(v, lock.token, out);
     if (!locks_items_valid(lock.items) || !locks_items_valid(lock.optional))
         return reply_error(out, ERR_BAD);
     if (follow_is_loading(v)) (void)lock_args_each_item(&lock, refuse_key_lock, v);
@@ -845,11 +840,11 @@ struct lock_owner *txn_search_owner(const struct lock_table *l, const struct loc
 
 bool txn_end_search(struct lock_table *l, const struct lock_args *lock, int64_t live_until_ms)
 {
-    if ((lock->page.traits & (PAGE_NEEDS_LOCK | PAGE_UNLOCKS)) != PAGE_NEEDS_LOCK) return false;
+    if (!(lock->page.traits & PAGE_NEEDS_LOCK)) return false;
     struct lock_owner *o = open_owner(l, lock->id, lock->token);
     uint32_t owners = l->owners;
     if (!o) return false;
-    locks_end_search(l, o, lock->page.time_ms, live_until_ms);
+    locks_end_search(l, o, live_until_ms);
     return l->owners < owners;
 }
 

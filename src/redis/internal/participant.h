@@ -13,8 +13,8 @@
  *       Locks the items, waiting if necessary (txn_admits), and reads rows (lock_args.h). Replies
  *       with token:8, now_ms:8, the newest `start` that this leader has seen:8, and the rows
  *       (shard/remote_rows.h). now_ms may have the flags TXN_LOCK_FOLLOWING, TXN_LOCK_STANDBY,
- *       TXN_LOCK_SKIPPED and TXN_LOCK_WATCH_FAILED. Each of the last two puts a blob before the
- *       rows, in that order.
+ *       TXN_LOCK_DUE, TXN_LOCK_SKIPPED and TXN_LOCK_WATCH_FAILED. Each of the last three puts a
+ *       field before the rows, in that order.
  *   HOLDS txn token
  *       Validates the locks. Replies OK if they are all still held; they then block readers too.
  *   RELEASE txn token [time:8]
@@ -74,9 +74,12 @@
 #define TXN_LOCK_FOLLOWING (1ull << 63)
 /* Set there too if that mode has the flag FOLLOW_STANDBY. */
 #define TXN_LOCK_STANDBY (1ull << 61)
-/* Set there if some optional locks were not taken. Their items follow. */
+/* Set there for a prefix lock. A time:8 follows, before which nothing in the group expires. */
+constexpr uint64_t TXN_LOCK_DUE = 1ull << 59;
+constexpr uint8_t TXN_LOCK_DUE_CLUSTER_VERSION = 28;
+/* Set there if some optional locks were not taken. Their items follow, as a blob. */
 #define TXN_LOCK_SKIPPED (1ull << 60)
-/* Set there if watched keys have changed. Their watches follow. */
+/* Set there if watched keys have changed. Their watches follow, as a blob. */
 #define TXN_LOCK_WATCH_FAILED (1ull << 62)
 /* Approximate limit on the bytes of data in one reply to a transaction's lock-and-read request. */
 #define TXN_REPLY_ROWS_BYTES (1u << 20)
@@ -211,8 +214,8 @@ uint64_t txn_evaluated(struct lock_table *l, const struct command *c, const stru
 /* If a SYNOD LOCK requests a page with PAGE_UNLOCKS, returns its
  * transaction. Returns NULL for any other LOCK, and if the transaction was aborted here. */
 struct lock_owner *txn_search_owner(const struct lock_table *l, const struct lock_args *lock);
-/* Call after a SYNOD LOCK has been answered. If it has searched and keeps its prefix lock, calls
- * locks_end_search. Returns true if that has aborted a transaction. */
+/* Call after a SYNOD LOCK has been answered. If it has searched, calls locks_end_search.
+ * Returns true if that has aborted the transaction. */
 bool txn_end_search(struct lock_table *l, const struct lock_args *lock, int64_t live_until_ms);
 /* Returns the writes that client-side caches and message order attribute to a command that has made
  * `effects`. They see the writes of a transaction when it prepares, and not when it commits. */

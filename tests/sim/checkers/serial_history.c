@@ -251,16 +251,13 @@ static void place_by_time(struct serial_history *h, const struct serial_event *p
     }
 }
 
-/* Returns the lower of `ms` and the time of the leader's oldest lock on a key. */
-static int64_t locked_since(const struct node_evaluation *e, int64_t ms)
+/* Returns the time of the leader's oldest lock on a key. */
+static int64_t locked_since(const struct node_evaluation *e)
 {
     const struct lock_table *l = e->view->leader.locks;
-    struct txn_id own = {0}; /* a search's own prefix lock keeps nothing visible */
-    if (e->command && e->command->kind == CMD_IS_LOCK) (void)txn_get_id(e->args->v[2], &own);
-    for (const struct lock_owner *o = l ? l->first : NULL; o; o = o->next) {
-        bool searches = o->searches && !txn_equal(o->id, own);
-        if ((o->locks || o->dbs.used || searches) && o->since_ms < ms) ms = o->since_ms;
-    }
+    int64_t ms = INT64_MAX;
+    for (const struct lock_owner *o = l ? l->first : NULL; o; o = o->next)
+        if ((o->locks || o->dbs.used || o->searches) && o->since_ms < ms) ms = o->since_ms;
     return ms;
 }
 
@@ -273,7 +270,7 @@ static struct serial_event *evaluation_new(struct serial_history *h, struct seri
     event->at = circumstances_of(e);
     event->proposal = proposal_of(e);
     event->wrote = e->effects.size;
-    event->locked_since_ms = locked_since(e, INT64_MAX);
+    event->locked_since_ms = locked_since(e);
     event->watch_failed = r->kind == SERIAL_MULTI && bytes_equal(e->reply, BYTES("*-1\r\n"));
     if (e->view->colocation) h->rules = *e->view->colocation;
     return event;
@@ -284,7 +281,6 @@ static struct serial_txn *txn_get(struct serial_history *h, struct txn_id id)
     struct serial_txn *t = map_get(&h->txns, txn_key(id));
     if (t) return t;
     map_put(&h->txns, txn_key(id), t = mem_zalloc(sizeof *t));
-    t->locked_since_ms = INT64_MAX;
     return t;
 }
 
@@ -399,8 +395,6 @@ static void on_search_page(struct serial_history *h, const struct node_evaluatio
         return;
     struct serial_txn *t = txn_get(h, id);
     bool unlocks = lock_traits(e->command, e->args) & PAGE_UNLOCKS;
-    /* No lock keeps expired data visible for a search that keeps its own locks. */
-    if (unlocks) t->locked_since_ms = locked_since(e, t->locked_since_ms);
     if (unlocks && !t->unlocked) t->unlocked = ++h->clock;
     h->s->result->cover.search_offloaded += e->site == EVALUATION_OF_PINNED_STATE;
 }

@@ -168,7 +168,6 @@ struct serial_txn_step {
 struct serial_txn {
     uint64_t ended;    /* the moment at which it ran no further commands; 0: never */
     uint64_t unlocked; /* the moment before a search released its first lock early; 0: never */
-    int64_t locked_since_ms; /* as in struct serial_event, for all groups that it has searched */
     bool wrote;
     bool has_time;                /* after BEGIN, it has run a command that is not a PUBLISH */
     struct serial_event *session; /* its evaluation if it began with BEGIN */

@@ -183,7 +183,7 @@ static void check_step(struct replay *p, struct view *v, const struct serial_eve
         a->outcome == SEEN_DONE && (r->kind != SERIAL_MULTI || reply_items(got[0], got, r->steps));
     c.received = got[step - r->step];
     c.unlocked_early = e->txn && e->txn->unlocked;
-    c.locked_since_ms = e->txn ? e->txn->locked_since_ms : e->locked_since_ms;
+    c.locked_since_ms = e->txn ? INT64_MAX : e->locked_since_ms;
     for (uint32_t i = 0; i < p->keys; i++) c.undeleted += p->key[i].lingers;
     const char *problem = step->checker(&c);
     if (problem) return fail(p, &(struct serial_attempt){e->request, .reply = p->reply}, problem);

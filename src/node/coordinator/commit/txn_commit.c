@@ -83,9 +83,10 @@ static bool parse_lock_reply(struct transaction *t, struct txn_participant *p,
     transaction_stall_on_grant(t);
     uint64_t time = reader_u64(&r);
     p->locked_ms = (int64_t)(time & ~(TXN_LOCK_FOLLOWING | TXN_LOCK_WATCH_FAILED |
-                                      TXN_LOCK_STANDBY | TXN_LOCK_SKIPPED));
+                                      TXN_LOCK_STANDBY | TXN_LOCK_SKIPPED | TXN_LOCK_DUE));
     if (time & TXN_LOCK_FOLLOWING) t->following |= time & TXN_LOCK_STANDBY ? FOLLOW_STANDBY | 1 : 1;
     uint64_t newest = reader_u64(&r);
+    if (time & TXN_LOCK_DUE) p->due_ms = reader_u64(&r);
     if (p->locked_ms > t->now_ms && !t->keeps_time) t->now_ms = p->locked_ms;
     if (newest > t->node->replicas.txn_clock) t->node->replicas.txn_clock = newest;
     buf_clear(&p->more_rows);

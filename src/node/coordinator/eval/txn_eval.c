@@ -161,6 +161,9 @@ void transaction_prepare_next_run(struct transaction *t, enum site where, struct
     v->interactive = t->kind == TXN_KIND_INTERACTIVE;
     v->ends_transaction =
         t->r->command->fanout == CMD_FANOUT_SCATTER || scan_moment_accepts(t->r->command);
+    v->lifetime.due_ms = UINT64_MAX;
+    for (uint32_t i = 0; v->ends_transaction && i < t->parts; i++)
+        if (t->part[i].due_ms < v->lifetime.due_ms) v->lifetime.due_ms = t->part[i].due_ms;
     v->touch_ctx = t;
     t->eval.needs_locks = false;
     t->eval.keys_used = 0;

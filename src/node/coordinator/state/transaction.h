@@ -60,6 +60,7 @@ struct txn_participant {
     uint64_t read_position;
     uint64_t token;
     int64_t locked_ms; /* the group's time in its latest reply to a LOCK */
+    uint64_t due_ms;   /* nothing under its prefix lock expires before this time; 0: unknown */
     /* sequence number of the latest request to this group; replies to earlier ones are ignored */
     uint64_t request_seq;
     uint64_t requested_at; /* time in ns at which the last request was sent to this group */
