@@ -274,6 +274,12 @@ struct node_config {
     const char *password; /* client password (requirepass); may be NULL */
     /* Password of the emergency user, which can repair the ACL users; may be NULL. */
     const char *rescue_password;
+    /* Which users restored data gets if the ACL file may have changed since the backup. */
+    enum restored_users : uint8_t {
+        RESTORED_USERS_ASK, /* the node refuses to start */
+        RESTORED_USERS_BACKUP,
+        RESTORED_USERS_FILE
+    } restored_users;
     struct node_callbacks callbacks;
     const struct node_settings *settings; /* may be NULL */
     int tls_port_offset;                  /* TLS port minus plaintext port; the same on all nodes */

@@ -26,7 +26,7 @@ static int on_file(void *ctx, bool writes, struct buf *text)
     if (writes)
         snprintf(at, sizeof *file, "%.*s", (int)text->size, (const char *)text->data);
     else
-        buf_printf(text, "# users\n%s", at);
+        buf_printf(text, "%s%s", *at == '#' ? "" : "# users\n", at);
     return 0;
 }
 
@@ -488,6 +488,54 @@ TEST(a_new_line_replaces_a_user_of_a_command_but_does_not_revive_it, CI)
         expect_user("ann", "on >p2 ~a"), expect_user("bob", "on >p2 ~a");
         expect_user("cid", nullptr);
     }
+}
+
+static void finish_upgrade(void)
+{
+    for (uint32_t i = 0; i < NODES; i++) c.member[i].config.hold_cluster_version = false;
+    restart_all(0);
+    call(0, "CONFIG SET cluster-version 28");
+}
+
+TEST(a_file_that_returns_after_its_users_were_kept_undoes_no_command)
+{
+    start_held(false, "user ann on >old\nuser bob on >p1", true);
+    call(0, "ACL SETUSER ann resetpass >new"), call(0, "ACL DELUSER bob");
+    finish_upgrade();
+    snprintf(file[1], sizeof *file, "#keep");
+    restart(1);
+    client_check(client_open(&c, 1), "ACL LOAD", "-ERR this node was started without --aclfile");
+    write_file(1, "user ann on >old\nuser bob on >p1\nuser cid on >p1");
+    restart(1);
+    expect_user("ann", "on >new"), expect_user("bob", nullptr), expect_user("cid", "on >p1");
+    cluster_deinit(&c);
+}
+
+static bool is_latest(const char *text)
+{
+    SCOPED_BUF hashed = {}, row = {}, error = {};
+    struct users *all = users_decode(BYTES(""));
+    password_hash_file(bytes_str(text), &hashed);
+    assert_true(users_load(all, buf_bytes(&hashed), &error));
+    users_encode(all, &row);
+    users_release(all);
+    cluster_run(&c, 2000);
+    return file_history_is_latest(buf_bytes(&c.member[0].node->access.row), buf_bytes(&row));
+}
+
+TEST(the_cluster_knows_its_latest_file_after_an_upgrade_a_load_a_save_and_an_edit)
+{
+    const char *first = "user other on >x\nuser ann on >p1";
+    start_held(false, "user ann on >p1", true);
+    finish_upgrade();
+    assert_true(is_latest(first));
+    load(1, "user ann on >p2");
+    assert_true(is_latest(file[1]) && !is_latest(first));
+    call(0, "ACL SETUSER bob on >p1"), call(2, "ACL SAVE");
+    assert_true(is_latest(file[2]) && !is_latest(file[1]));
+    write_file(0, "user ann on >p3"), restart(0);
+    assert_true(is_latest(file[0]) && !is_latest(file[2]));
+    cluster_deinit(&c);
 }
 
 TEST(during_an_upgrade_an_edit_overrides_no_command_and_creates_no_user)

@@ -6,6 +6,7 @@
 
 #include "cluster.h"
 
+#include "node/cluster/file_edits.h"
 #include "node/cluster/restored.h"
 #include "redis/acl/users.h"
 #include "redis/encoding/object.h"
@@ -52,6 +53,8 @@ static void fill(struct client *k)
     send_ok(k, "ACL SETUSER default resetpass >secret");
 }
 
+#define FIRST_FILE "user app on >leaked\nuser fired on >f\nuser banned on >b\nuser deleted on >d"
+
 static const char *users_text;
 
 static int read_users(void *, bool, struct buf *text)
@@ -67,7 +70,7 @@ static struct engine_mem_disk *old_disk(bool is_held)
     c.member[0].config.colocate = "app:*:";
     c.member[0].config.hold_cluster_version = is_held;
     c.member[0].config.callbacks.users_file = read_users;
-    users_text = "user app on >leaked\nuser fired on >f\nuser banned on >b\nuser deleted on >d";
+    users_text = FIRST_FILE;
     cluster_start(&c, 0);
     cluster_settle(&c);
     cluster_run(&c, 1000);
@@ -322,15 +325,17 @@ static void expect_edited_users(struct cluster *c, uint32_t node)
     client_check(k, "AUTH new\r\nAUTH app fresh\r\nAUTH own own", OK OK OK);
 }
 
-RESTORED_TEST(the_present_acl_file_applies_to_the_restored_users, CI)
+RESTORED_TEST(an_edited_acl_file_applies_to_the_restored_users_once_it_is_chosen, CI)
 {
     for (int has_seeds = 0; has_seeds < 2; has_seeds++) {
         struct cluster c;
         prepare(&c, state, 3, 1, 3);
         if (has_seeds) use_seeds(&c);
-        users_text = "user default on >new ~* &* +@all\nuser app on >fresh\nuser banned on >b\n"
-                     "user deleted on >d";
-        for (uint32_t i = 0; i < 2; i++) c.member[i].config.callbacks.users_file = read_users;
+        users_text = "user default on >new ~* &* +@all\nuser app on >fresh\nuser own on >own";
+        for (uint32_t i = 0; i < 2; i++) {
+            c.member[i].config.callbacks.users_file = read_users;
+            c.member[i].config.restored_users = RESTORED_USERS_FILE;
+        }
         for (int start = 0; start < 2; start++) {
             run(&c, 3, 10000);
             for (uint32_t i = 0; i < 3; i++) expect_edited_users(&c, i);
@@ -345,6 +350,7 @@ RESTORED_TEST(a_restored_node_that_loses_its_map_does_not_apply_its_acl_file_aga
     struct cluster c;
     prepare(&c, state, 1, 1, 1);
     c.member[0].config.callbacks.users_file = read_users;
+    c.member[0].config.restored_users = RESTORED_USERS_FILE;
     users_text = "user app on >fresh";
     run(&c, 1, 5000);
     send_ok(log_in(&c, 0), "ACL SETUSER fired on >again");
@@ -359,22 +365,54 @@ RESTORED_TEST(a_restored_node_that_loses_its_map_does_not_apply_its_acl_file_aga
     cluster_deinit(&c);
 }
 
-TEST(a_backup_without_a_history_of_users_is_only_narrowed_by_the_acl_file, CI)
+/* Starts a node on the restored data, and checks that it has the users of the backup. */
+static void expect_restored_users(void **disk, const char *file, enum restored_users choice,
+                                  const char *reported)
+{
+    struct cluster c;
+    prepare(&c, disk, 1, 1, 1);
+    c.member[0].config.callbacks.users_file = read_users;
+    c.member[0].config.restored_users = choice;
+    users_text = file;
+    for (int start = 0; start < 2; start++) {
+        run(&c, 1, 5000);
+        const struct node *n = c.member[0].node;
+        client_check(log_in(&c, 0), "AUTH own own\r\nAUTH app leaked\r\nAUTH fired f", OK OK OK);
+        assert_false(users_find(n->access.users, BYTES("banned"))->on);
+        assert_null(users_find(n->access.users, BYTES("deleted")));
+        if (!start) assert_true(bytes_equal(file_edits_outdated_users(n), bytes_str(reported)));
+        cluster_kill(&c, 0);
+    }
+    cluster_deinit(&c);
+}
+
+RESTORED_TEST(the_restored_users_stay_if_the_acl_file_is_unchanged_or_is_not_chosen, CI)
+{
+    expect_restored_users(state, FIRST_FILE, RESTORED_USERS_ASK, "");
+    expect_restored_users(state, "user app on >fresh", RESTORED_USERS_BACKUP,
+                          "app, fired, banned, own");
+}
+
+RESTORED_TEST(a_line_that_was_removed_since_the_backup_needs_a_choice)
+{
+    struct cluster c;
+    prepare(&c, state, 1, 1, 1);
+    c.member[0].config.callbacks.users_file = read_users;
+    users_text = "user app on >leaked\nuser banned off >b\nuser own on >own";
+    for (int i = 0; i < 2; i++) cluster_expect_refusal(&c, 0, "differ for the users fired,");
+    cluster_deinit(&c);
+}
+
+TEST(a_backup_without_a_history_needs_a_choice_if_a_line_differs_from_its_user, CI)
 {
     struct cluster c;
     void *old = old_disk(true);
     prepare(&c, &old, 1, 1, 1);
     c.member[0].config.callbacks.users_file = read_users;
-    users_text = "user app on >fresh";
-    for (int i = 0; i < 2; i++) cluster_expect_refusal(&c, 0, "different passwords for app");
-    users_text = "user app off >leaked\nuser banned on >b\nuser deleted on >d";
-    run(&c, 1, 5000);
-    struct client *k = log_in(&c, 0);
-    client_check(k, "AUTH own own", OK);
-    struct users *all = c.member[0].node->access.users;
-    assert_false(users_find(all, BYTES("app"))->on || users_find(all, BYTES("banned"))->on);
-    assert_null(users_find(all, BYTES("deleted")));
+    users_text = FIRST_FILE;
+    cluster_expect_refusal(&c, 0, "differ for the users banned, deleted, own,");
     cluster_deinit(&c);
+    expect_restored_users(&old, "user app on >leaked", RESTORED_USERS_ASK, "fired, banned, own");
     engine_mem_disk_free(old);
 }
 

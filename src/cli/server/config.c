@@ -21,6 +21,7 @@ static const char *const log_level_choices[] = {"debug", "info", "warn", "error"
 static const char *const log_format_choices[] = {"text", "json", NULL};
 static const char *const no_yes_choices[] = {"no", "yes", NULL};
 static const char *const auto_recover_choices[] = {"no", "yes", "salvage", NULL};
+static const char *const restored_users_choices[] = {"ask", "backup", "file", nullptr};
 static const char *const profile_choices[] = {"default", "small", NULL};
 static const char *const redirect_choices[] = {"forward", "moved", NULL};
 
@@ -208,6 +209,10 @@ static void add_security_options(struct buf *all, struct server_options *o, stru
         {"aclfile", OPTION_TEXT, &o->users_file, .value = "FILE",
          .help = "A file of ACL users. It initializes a cluster that has no users yet, a restart "
                  "applies its edits, and ACL LOAD and ACL SAVE use it. Default: none."},
+        {"restored-users", OPTION_CHOICE, &o->restored_users, .choices = restored_users_choices,
+         .value = "ask|backup|file", .rare = true,
+         .help = "Which users the first start after a restore keeps, if the ACL file has changed "
+                 "since the backup. With ask, that start fails. Default: ask."},
         {"audit-log", OPTION_TEXT, &o->audit_file, .value = "FILE",
          .help = "Append logins, denied commands and administrative changes to this file, as one "
                  "JSON object per line. Default: none."},

@@ -103,6 +103,7 @@ struct server_options {
     const char *fault;         /* A disk fault to inject for tests (host/host.h), or NULL. */
     const char *password, *secret_file, *other_secret_file, *users_file, *audit_file,
         *user;                          /* NULL if not given. */
+    int restored_users;                 /* As in struct node_config. */
     uint64_t log_bytes_max;             /* For the audit log and for --logfile; 0: no limit. */
     char bind_http[OPTION_ADDRESS_MAX]; /* Empty if HTTP is disabled. */
     struct host_tls tls;                /* TLS is off if cert_file is NULL. */

@@ -623,6 +623,7 @@ static struct node_config node_config_of(struct server *s, struct server_options
         .hold_cluster_version = o->hold_cluster_version,
         .boot_id = boot_id(),
         .protected_mode = o->protected_mode,
+        .restored_users = (enum restored_users)o->restored_users,
         .http_hosts = o->http_hosts,
         .scripting_disabled = o->scripting_disabled,
         .http = o->http,

@@ -34,19 +34,21 @@ struct file_edits {
     struct acl_file file;
     struct buf file_text;   /* of the ACL file at the start, or at the last look */
     struct buf users_text;  /* of the pending or last edit, after without_option */
-    struct buf start_users; /* the recorded users at the start */
+    struct buf start_users; /* the recorded users at the start, or doubtful restored ones */
     struct buf outdated;    /* names, for file_edits_outdated_users */
-    struct buf unclear;     /* names, from file_history_infer_former */
+    struct buf unclear;     /* names, for which restored data needs --restored-users */
     bool has_checked_users;
     bool has_newer_file; /* a look has found an edit that the record lacks */
     bool has_users_file, has_record;
     bool keeps_users; /* the text is KEEP_COMMENT, which counts as no file */
+    bool was_kept;    /* so was the text at an earlier start, and no file has followed; recorded */
+    bool must_announce; /* the recorded users, as the cluster's latest file */
     bool users_are_pending, settings_are_pending;
     uint64_t users_epoch; /* of the map with the pending edit; 0: not accepted yet */
     uint64_t start_epoch; /* of group 0's map after this node's start; 0: not known yet */
     bool founds;
     bool is_sending, has_warned, has_checked_settings;
-    uint64_t retry_at;
+    uint64_t retry_at, announce_at;
 };
 
 static void replace(struct buf *b, struct bytes with)
@@ -195,8 +197,8 @@ static bool has_recorded_user(const struct node *n)
 static bool note_missing_file(struct node *n)
 {
     struct file_edits *e = n->access.edits;
-    if (e->keeps_users) {
-        buf_clear(&e->recorded.users);
+    if (e->keeps_users || e->was_kept) {
+        e->was_kept = true;
         n->cluster.map.dirty = true;
         return true;
     }
@@ -213,9 +215,9 @@ bool file_edits_start(struct node *n, bool founds, char *error, size_t error_siz
     struct file_edits *e = n->access.edits;
     if (e->unclear.size) {
         snprintf(error, error_size,
-                 "the ACL file and the restored data have different passwords for %.*s, and either "
-                 "may be outdated; start once with --acl-users '" KEEP_COMMENT "' instead of the "
-                 "file, and then run ACL LOAD with the file if it is right",
+                 "the ACL file and the restored data differ for the users %.*s, and either may be "
+                 "outdated; start with --restored-users file to apply the file, which deletes the "
+                 "users that it lacks, or with --restored-users backup to keep the restored users",
                  (int)e->unclear.size, (const char *)e->unclear.data);
         return false;
     }
@@ -233,7 +235,9 @@ bool file_edits_start(struct node *n, bool founds, char *error, size_t error_siz
                  "from the cluster, or with --acl-users '" KEEP_COMMENT "' to keep them");
         return false;
     }
-    replace(&e->start_users, buf_bytes(&e->recorded.users));
+    if (!e->start_users.size) replace(&e->start_users, buf_bytes(&e->recorded.users));
+    e->was_kept &= !e->has_users_file;
+    e->must_announce = e->has_users_file && !e->has_record;
     e->has_checked_users = !e->has_users_file && !e->users_are_pending;
     e->founds = founds;
     if (!e->has_record && !n->ring.epoch)
@@ -268,8 +272,26 @@ void file_edits_put_record(const struct node *n, struct buf *out)
     buf_blob(&record, buf_bytes(&n->access.edits->recorded.settings));
     buf_u32(&record, n->access.edits->version);
     buf_u32(&record, n->access.edits->position);
+    buf_u8(&record, n->access.edits->was_kept);
     buf_u64(out, hash64(buf_bytes(&record), n->identity.cluster));
     buf_blob(out, buf_bytes(&record));
+}
+
+/* The kept users belong to the cluster. If the file returns, only its unchanged lines are known. */
+static void forget_changed_lines(struct file_edits *e)
+{
+    SCOPED_BUF text = {};
+    struct users *former = users_decode(buf_bytes(&e->recorded.users));
+    struct users *present = users_decode(buf_bytes(&e->present.users));
+    for (uint32_t i = 0; i < former->count; i++) {
+        const struct user *u = former->user[i];
+        if (!users_have_same_rules(u, users_find(present, bytes_str(u->name)))) continue;
+        buf_printf(&text, "\nuser %s", u->name);
+        user_describe(u, &text);
+    }
+    load_onto(BYTES(""), buf_bytes(&text), &e->recorded.users);
+    users_release(former);
+    users_release(present);
 }
 
 void file_edits_load_record(struct node *n, struct reader *in)
@@ -286,24 +308,46 @@ void file_edits_load_record(struct node *n, struct reader *in)
     replace(&e->recorded.settings, settings);
     e->version = version;
     e->position = position;
+    e->was_kept = reader_u8(&r);
     e->has_record = true;
-    if (e->has_users_file) set_present_users(n, buf_bytes(&e->file_text));
-    e->users_are_pending = e->has_users_file && !bytes_equal(users, buf_bytes(&e->present.users));
-}
-
-void file_edits_note_restore(struct node *n, struct bytes row)
-{
-    struct file_edits *e = n->access.edits;
     if (!e->has_users_file) return;
-    buf_clear(&e->recorded.users);
+    if (e->was_kept) forget_changed_lines(e);
     set_present_users(n, buf_bytes(&e->file_text));
-    bool is_complete = file_history_infer_former(row, buf_bytes(&e->present.users),
-                                                 &e->recorded.users, &e->unclear);
-    e->version = is_complete ? file_history_version(row) : 0;
-    e->position = is_complete ? file_history_version(BYTES("")) : 0; /* before any change */
-    e->has_record = true;
     e->users_are_pending =
         !bytes_equal(buf_bytes(&e->recorded.users), buf_bytes(&e->present.users));
+}
+
+/* Makes the whole file an edit of the users of `row`. */
+static void begin_edit_of_restored(struct node *n, struct bytes row)
+{
+    struct file_edits *e = n->access.edits;
+    struct users *all = users_decode(row);
+    buf_clear(&e->recorded.users);
+    users_encode(all, &e->recorded.users);
+    users_release(all);
+    set_present_users(n, buf_bytes(&e->file_text));
+}
+
+void file_edits_note_restore(struct node *n, struct bytes row, bool is_recovery)
+{
+    struct file_edits *e = n->access.edits;
+    enum restored_users choice = is_recovery ? RESTORED_USERS_BACKUP : n->config.restored_users;
+    SCOPED_BUF names = {}, edited = {}, file = buf_copy(buf_bytes(&e->present.users));
+    if (!e->has_users_file) return;
+    if (choice != RESTORED_USERS_FILE && file_history_is_latest(row, buf_bytes(&file))) return;
+    begin_edit_of_restored(n, row);
+    load_onto(row, buf_bytes(&e->users_text), &edited);
+    enum file_match match = file_history_match(row, buf_bytes(&edited), &names);
+    if (choice == RESTORED_USERS_FILE) {
+        e->version = e->position = file_history_version(row);
+        e->has_record = e->users_are_pending = true;
+        return;
+    }
+    if (match == FILE_DIFFERS && choice == RESTORED_USERS_ASK)
+        replace(&e->unclear, buf_bytes(&names));
+    if (match != FILE_MATCHES) replace(&e->start_users, buf_bytes(&e->recorded.users));
+    replace(&e->recorded.users, buf_bytes(&file));
+    set_present_users(n, buf_bytes(&e->file_text));
 }
 
 /* ---- users ---- */
@@ -330,6 +374,7 @@ static void record_users(struct node *n, struct bytes file, struct bytes row)
     uint32_t version = has_history(n) ? file_history_version(row) : 0;
     bool is_changed = !bytes_equal(file, buf_bytes(&e->recorded.users));
     n->cluster.map.dirty |= is_changed || version != e->version;
+    e->must_announce |= is_changed || e->users_are_pending || (e->has_users_file && !e->version);
     e->version = version;
     if (!version || !e->position)
         e->position = version;
@@ -378,6 +423,11 @@ static void check_users(struct node *n, struct bytes row)
 struct bytes file_edits_outdated_users(const struct node *n)
 {
     return buf_bytes(&n->access.edits->outdated);
+}
+
+bool file_edits_keep_users(const struct node *n)
+{
+    return n->access.edits->keeps_users;
 }
 
 struct acl_file *file_edits_acl_file(struct node *n)
@@ -558,6 +608,31 @@ static void send_users(struct node *n)
     router_send_args(n, 0, "synod|map", words, COUNT_OF(words), on_users_reply, n);
 }
 
+static void on_announced(void *ctx, struct parsed_reply result)
+{
+    struct node *n = ctx;
+    if (end_sending(n, result))
+        n->access.edits->announce_at = 0;
+    else
+        n->access.edits->must_announce = true;
+    node_schedule_tick(n, 0);
+}
+
+/* A restore needs no choice between the backup's users and a file that has not changed since. */
+static void announce_file(struct node *n)
+{
+    struct file_edits *e = n->access.edits;
+    struct bytes words[] = {BYTES("users"), BYTES(""), BYTES("latest"),
+                            buf_bytes(&e->recorded.users)};
+    bool is_needed = !file_history_is_latest(buf_bytes(&n->access.row), words[3]);
+    if (is_needed && !node_due(n, e->announce_at)) return;
+    e->must_announce = false;
+    if (!is_needed) return;
+    e->announce_at = n->now + RETRY_NS;
+    e->is_sending = true;
+    router_send_args(n, 0, "synod|map", words, COUNT_OF(words), on_announced, n);
+}
+
 /* ---- settings ---- */
 
 static bool has_entry(struct bytes list, struct parameter p)
@@ -708,6 +783,12 @@ static bool must_check_users(const struct node *n)
     return !e->has_checked_users && !e->users_are_pending && n->access.epoch;
 }
 
+static bool may_announce(const struct node *n)
+{
+    const struct file_edits *e = n->access.edits;
+    return e->must_announce && !e->users_are_pending && n->access.epoch && has_history(n);
+}
+
 static bool must_look(const struct node *n)
 {
     return n->access.edits->looked_epoch != n->ring.epoch;
@@ -718,7 +799,7 @@ bool file_edits_have_work(const struct node *n)
     const struct file_edits *e = n->access.edits;
     return n->lifecycle.active && !e->is_sending &&
            (has_arrived(n) || must_look(n) || must_check_users(n) || must_send_users(n) ||
-            e->settings_are_pending || !e->has_checked_settings);
+            e->settings_are_pending || !e->has_checked_settings || may_announce(n));
 }
 
 void file_edits_tick(struct node *n)
@@ -733,5 +814,7 @@ void file_edits_tick(struct node *n)
         must_send_users(n) ? send_users(n) : send_settings(n);
     } else if (!e->has_checked_settings) {
         warn_of_other_settings(n);
+    } else if (may_announce(n)) {
+        announce_file(n);
     }
 }

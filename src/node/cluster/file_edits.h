@@ -4,7 +4,7 @@
  * node's files can state both, but may be outdated: loading them at each start would bring back a
  * deleted user. A node therefore keeps a *record* of what its files said, and applies only the
  * difference. A node without a record takes its files as unchanged, unless it founds the cluster.
- * On restored data, the whole ACL file is an edit of unknown age.
+ * On restored data, the operator must choose between the backup's users and an edited ACL file.
  *
  * The record is saved in the same file as the map (map_sync.c), and advances only after group 0 has
  * decided on the edit (redis/acl/file_history.h). Until then the node applies an edit of the users
@@ -31,8 +31,8 @@ struct users;
 void file_edits_init(struct node *n, const struct bytes *users);
 /* Call it after the map is loaded. `founds` is true if this start creates an empty cluster.
  * Returns false with a message if the ACL file has been emptied, as a failed copy leaves it, or if
- * the node no longer has one although its users may still exist, or if restored data does not show
- * whether the file's passwords are the newer ones. */
+ * the node no longer has one although its users may still exist, or if restored data needs a
+ * choice. */
 [[nodiscard]] bool file_edits_start(struct node *n, bool founds, char *error, size_t error_size);
 /* Call file_edits_tick in each tick in which there is work and the map is confirmed. */
 [[nodiscard]] bool file_edits_have_work(const struct node *n);
@@ -46,13 +46,16 @@ void file_edits_free(struct node *n);
 /* Append and load the record (docs/internals/formats.md). A damaged one is ignored. */
 void file_edits_put_record(const struct node *n, struct buf *out);
 void file_edits_load_record(struct node *n, struct reader *in);
-/* Call it before the node adopts `row`, the users of a backup, and before file_edits_start. */
-void file_edits_note_restore(struct node *n, struct bytes row);
+/* Call it before the node adopts `row`, the users of a backup, and before file_edits_start. After
+ * a recovery, the users are not outdated, and stay. */
+void file_edits_note_restore(struct node *n, struct bytes row, bool is_recovery);
 
 /* Appends the entry of the cluster map which shows that a file has given the setting its value.
  * CONFIG SET removes it, so that the value outlasts the file's line. */
 void file_edits_put_origin(struct buf *list, struct parameter p);
 
+/* Returns true if the text of the ACL file only asks to keep the users. */
+[[nodiscard]] bool file_edits_keep_users(const struct node *n);
 /* Returns the access to the ACL file, which ACL LOAD and ACL SAVE share with the looks. */
 [[nodiscard]] struct acl_file *file_edits_acl_file(struct node *n);
 /* Notes that ACL SAVE has written this text, which is therefore no edit. */

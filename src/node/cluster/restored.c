@@ -464,7 +464,7 @@ static void adopt_row(struct node *n, const struct origin *o, struct ring_row *r
         n->access.epoch = FIRST_MAP_EPOCH;
         /* A standby has the users of its primary. */
         if (!is_restored_standby(n) && !has_applied_entries(n))
-            file_edits_note_restore(n, row->users.list);
+            file_edits_note_restore(n, row->users.list, o->recovered_groups);
         n->hooks.cluster->users_changed(n, row->users.list);
         n->cluster.map.dirty = true;
     } else if (row->type == RING_ROW_PARAMETERS) {

@@ -134,7 +134,7 @@ void acl_put_file(const struct node *n, struct buf *text)
 /* ACL LOAD, or ACL SAVE if the handler's variant is set. */
 static void load_or_save(struct local_context *l)
 {
-    if (!l->n->config.callbacks.users_file)
+    if (!l->n->config.callbacks.users_file || file_edits_keep_users(l->n))
         return reply_error(l->out,
                            "ERR this node was started without --aclfile, so there is no file to "
                            "load or save; users are stored durably in the cluster without one");

@@ -14,7 +14,7 @@ enum event : uint8_t {
     EVENT_PART_GIVEN,
     EVENT_CONFLICT,
     EVENT_LOAD,
-    EVENT_FIRST
+    EVENT_LATEST_FILE
 };
 
 /* ---- digests ---- */
@@ -180,12 +180,6 @@ static void put_given(const struct user *named, const struct user *line, enum pa
 {
     buf_u64(events, event_of(value_of(named, line, part), EVENT_VALUE_GIVEN));
     buf_u64(events, part_given(named, part));
-}
-
-void file_history_note_first(const struct users *first, struct buf *events)
-{
-    for (uint32_t i = 0; i < first->count; i++)
-        buf_u64(events, event_of(digest_of(first->user[i], PART_LINE), EVENT_FIRST));
 }
 
 void file_history_note_load(struct bytes row, const struct users *before, const struct users *after,
@@ -528,48 +522,52 @@ static void put_name(const struct user *u, struct buf *names)
 
 /* ---- a restore ---- */
 
-static uint32_t founded_at(const struct history *h, const struct user *u)
+static uint64_t latest_event_of(struct bytes file)
 {
-    return lost_at(h, event_of(digest_of(u, PART_LINE), EVENT_FIRST));
+    struct users *all = users_decode(file);
+    uint64_t sum = 0;
+    for (uint32_t i = 0; i < all->count; i++)
+        for (enum part part = 0; part < PART_LINE; part++) sum += digest_of(all->user[i], part);
+    users_release(all);
+    return event_of(sum, EVENT_LATEST_FILE);
 }
 
-static bool came_from_file(const struct history *h, const struct user *u)
+void file_history_note_latest(struct bytes file, struct buf *events)
 {
-    uint32_t deleted = lost_at(h, digest_of(u, PART_LINE));
-    return last_given_at(h, u, u, PART_LINE) > deleted || founded_at(h, u) > deleted;
+    buf_u64(events, latest_event_of(file));
+    buf_u64(events, event_of(0, EVENT_LATEST_FILE));
 }
 
-static bool has_unknown_password(const struct history *h, const struct user *line,
-                                 const struct user *u)
+static uint32_t version_of_event(struct bytes row, uint64_t event)
 {
-    for (size_t i = 0; i < password_count(line); i++)
-        if (!has_password(u, password_at(line, i)) && !password_lost_at(h, line, i)) return true;
-    return false;
-}
-
-bool file_history_infer_former(struct bytes row, struct bytes present, struct buf *former,
-                               struct buf *unclear)
-{
-    SCOPED_BUF error = {};
     struct history h = history_of(row);
-    struct users *all = users_decode(row), *lines = users_decode(present);
-    struct users *result = users_decode(BYTES(""));
     history_index(&h);
-    bool is_complete = founded_at(&h, all->user[0]);
-    for (uint32_t i = 0; i < all->count; i++) {
-        const struct user *u = all->user[i], *line = users_find(lines, bytes_str(u->name));
-        bool had_line = !line && came_from_file(&h, u);
-        if (!is_complete && line && line->hashes.size && u->hashes.size &&
-            has_unknown_password(&h, line, u)) {
-            had_line = last_given_at(&h, u, u, PART_PASSWORDS);
-            if (!had_line) put_name(u, unclear);
-        }
-        if (had_line) (void)replace_user(result, u, &error); /* a stored user is valid */
-    }
-    users_encode(result, former);
+    uint32_t version = lost_at(&h, event);
     map_deinit(&h.by_digest);
-    users_release(all), users_release(lines), users_release(result);
-    return is_complete;
+    return version;
+}
+
+bool file_history_is_latest(struct bytes row, struct bytes file)
+{
+    uint32_t version = version_of_event(row, latest_event_of(file));
+    return version && version == version_of_event(row, event_of(0, EVENT_LATEST_FILE));
+}
+
+enum file_match file_history_match(struct bytes row, struct bytes file, struct buf *names)
+{
+    struct users *all = users_decode(row), *lines = users_decode(file);
+    for (uint32_t i = 0; i < lines->count; i++)
+        if (!users_have_same_rules(lines->user[i],
+                                   users_find(all, bytes_str(lines->user[i]->name))))
+            put_name(lines->user[i], names);
+    bool has_other_line = names->size;
+    for (uint32_t i = 0; i < all->count; i++)
+        if (!users_find(lines, bytes_str(all->user[i]->name))) put_name(all->user[i], names);
+    users_release(all);
+    users_release(lines);
+    if (!names->size) return FILE_MATCHES;
+    bool has_latest = version_of_event(row, event_of(0, EVENT_LATEST_FILE));
+    return has_other_line || has_latest ? FILE_DIFFERS : FILE_MAY_BE_SAME;
 }
 
 /* ---- a running node ---- */

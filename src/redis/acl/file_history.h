@@ -50,8 +50,8 @@ struct file_edit {
  * FILE_HISTORY_LOSSES_MAX are dropped. */
 void file_history_append(struct bytes row, const struct users *before, const struct users *after,
                          bool is_command, struct bytes events, struct buf *out);
-/* Appends the events of a cluster whose first users come from a file. */
-void file_history_note_first(const struct users *first, struct buf *events);
+/* Appends the events that make the row `file` the cluster's *latest file*. */
+void file_history_note_latest(struct bytes file, struct buf *events);
 /* Appends the events of an ACL LOAD. */
 void file_history_note_load(struct bytes row, const struct users *before, const struct users *after,
                             struct buf *events);
@@ -61,13 +61,16 @@ void file_history_note_load(struct bytes row, const struct users *before, const 
                                            struct users *all, struct buf *events,
                                            struct buf *error);
 
-/* For the users of a backup, whose files are unknown: appends the row of a former file, such that
- * the edit to the file of the row `present` covers all its lines, and removes the other users that
- * a file has created. Returns false if the history does not reach back to the cluster's first
- * users. `unclear` then gets the first names whose line has a password that may be new or removed.
- */
-[[nodiscard]] bool file_history_infer_former(struct bytes row, struct bytes present,
-                                             struct buf *former, struct buf *unclear);
+enum file_match : uint8_t {
+    FILE_MATCHES,     /* it has exactly the users of the row */
+    FILE_MAY_BE_SAME, /* no latest file is known, and the row only has further users */
+    FILE_DIFFERS,
+};
+[[nodiscard]] bool file_history_is_latest(struct bytes row, struct bytes file);
+/* Compares the users of a backup with the row of an ACL file, which may have been edited since.
+ * Appends the first names that differ. */
+[[nodiscard]] enum file_match file_history_match(struct bytes row, struct bytes file,
+                                                 struct buf *names);
 /* Returns the position of a node whose file has changed between these two rows. */
 [[nodiscard]] uint32_t file_history_advance(struct bytes row, struct bytes before,
                                             struct bytes after, uint32_t position);

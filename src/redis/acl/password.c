@@ -15,6 +15,13 @@ bool password_is_in_rule(struct bytes rule)
     return bytes_starts_with(rule, ">") || bytes_starts_with(rule, "<");
 }
 
+bool password_is_placeholder(struct bytes rule)
+{
+    if (bytes_starts_with(rule, ">${")) return rule.data[rule.size - 1] == '}';
+    return bytes_equal(rule, BYTES(">")) || bytes_equal(rule, BYTES(">\"\"")) ||
+           bytes_equal(rule, BYTES(">''"));
+}
+
 void password_hash_rule(struct bytes rule, struct buf *out)
 {
     buf_u8(out, ' ');
@@ -28,7 +35,7 @@ void password_hash_file(struct bytes file, struct buf *text)
     const uint8_t *at = file.data;
     for (struct bytes rest = file, word; user_next_word(&rest, &word); at = rest.data) {
         buf_append(text, at, (size_t)(word.data - at));
-        if (bytes_equal(word, BYTES(">")))
+        if (password_is_placeholder(word))
             buf_append_bytes(text, word); /* users_load rejects it */
         else
             password_hash_rule(word, text);

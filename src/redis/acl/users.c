@@ -2,6 +2,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "redis/acl/file_history.h"
+#include "redis/acl/password.h"
 #include "base/array.h"
 #include "redis/internal/cluster_map_rows.h"
 #include "redis/command/follow.h"
@@ -140,20 +141,21 @@ static bool has_odd_space(struct bytes text, const char *then)
     return false;
 }
 
-/* A template leaves a bare ">" if its variable is unset, and anyone could then log in. */
 static bool check_passwords(struct bytes rules, struct buf *error)
 {
     for (struct bytes word; user_next_word(&rules, &word);)
-        if (bytes_equal(word, BYTES(">")))
-            return FAIL("A password is empty; set one, or write nopass");
+        if (password_is_placeholder(word))
+            return FAIL("A password is empty, or an unexpanded variable; set one, or write nopass");
     return true;
 }
 
 /* A misspelled denial would leave the command allowed. */
 static bool check_denials(struct bytes rules, struct buf *error)
 {
-    if (has_odd_space(rules, "-"))
-        return FAIL("A denial has become part of the rule before it; type the line again");
+    static const char *const denials[] = {"-", "off", "reset", "nocommands", "clearselectors"};
+    for (size_t i = 0; i < COUNT_OF(denials); i++)
+        if (has_odd_space(rules, denials[i]))
+            return FAIL("A denial has become part of the rule before it; type the line again");
     for (struct bytes word; user_next_unknown_rule(&rules, &word);)
         if (word.data[word.data[0] == '('] == '-')
             return FAIL("The rule '%.*s' denies an unknown command; correct it, or remove it if "
@@ -168,6 +170,7 @@ static bool load_line(struct users *all, struct bytes line, struct map *named, s
     if (!user_next_word(&line, &word) || word.data[0] == '#') return true;
     if (!bytes_equal(word, BYTES("user")) || !user_next_word(&line, &name))
         return FAIL("Invalid line in the ACL file; expected: user NAME RULE ...");
+    if (has_odd_space(name, "")) return FAIL("A user's name has a space; type the line again");
     if (!check_passwords(line, error) || !users_set(all, name, BYTES("reset"), error) ||
         !users_set(all, name, line, error) || !check_denials(line, error))
         return false;
@@ -219,6 +222,7 @@ static bool apply_change(struct users *all, struct bytes row, const struct cmd_a
     if (arg_is(a, 4, "set") && a->count == 7)
         return users_set(all, a->v[5], a->v[6], error) && user_check_names(a->v[6], error);
     if (arg_is(a, 4, "load") && a->count == 6) return users_load(all, a->v[5], error);
+    if (arg_is(a, 4, "latest") && a->count == 6) file_history_note_latest(a->v[5], events);
     int64_t version, position;
     if (arg_is(a, 4, "edit") && a->count == 10 && bytes_to_i64(a->v[7], &version) &&
         bytes_to_i64(a->v[8], &position))
@@ -266,7 +270,6 @@ bool map_change_users(struct map_change *c, const struct cmd_args *a, uint32_t *
         buf_printf(&error, "The ACL rules of all users together exceed the limit of 256 KiB; "
                            "remove users or rules");
     bool good = !error.size;
-    if (found != ROW_FOUND) file_history_note_first(before, &events);
     if (good && arg_is(a, 4, "load")) file_history_note_load(stored, before, all, &events);
     if (good && c->settings.cluster_version >= FILE_HISTORY_CLUSTER_VERSION)
         file_history_append(stored, before, all, arg_is(a, 4, "set") || arg_is(a, 4, "del"),
