@@ -50,6 +50,14 @@ bool damage_mark(struct archive_damage *d, uint64_t full, int64_t intact_ms)
     return intact_ms != before_ms;
 }
 
+void damage_merge(struct archive_damage *d, const struct archive_damage *more)
+{
+    for (size_t i = 0; i < mark_count(more); i++) {
+        const struct mark *m = mark_at(more, i), *known = find_mark(d, m->full);
+        if (!known || m->intact_ms < known->intact_ms) (void)damage_mark(d, m->full, m->intact_ms);
+    }
+}
+
 struct catalog_full damage_clip(const struct archive_damage *d, struct catalog_full f)
 {
     const struct mark *m = find_mark(d, f.id);

@@ -36,6 +36,8 @@ constexpr int64_t DAMAGE_NONE = INT64_MAX;
 /* Records that the full backup with this id provides no restore point after `intact_ms`, or removes
  * its mark if that is DAMAGE_NONE. Returns true if the record has changed. */
 bool damage_mark(struct archive_damage *d, uint64_t full, int64_t intact_ms);
+/* Adds the marks of `more`, except where `d` has an earlier time. */
+void damage_merge(struct archive_damage *d, const struct archive_damage *more);
 /* Marks every full backup if the stored record was damaged, because it may have marked any. */
 void damage_assume_worst(struct archive_damage *d, const struct catalog *c);
 /* Returns the full backup without the restore points that are marked. */

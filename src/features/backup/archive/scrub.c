@@ -2,6 +2,7 @@
 
 #include "features/backup/archive/data_object.h"
 #include "features/backup/archive/index.h"
+#include "features/backup/archive/plan.h"
 
 enum archive_result scrub_find_start(const struct archive *a, uint64_t first_index,
                                      const struct catalog_full *full, uint64_t *start,
@@ -68,4 +69,70 @@ enum archive_result scrub_step(const struct archive *a, struct scrub *s, uint64_
         memcpy(s->previous, x.sha256, sizeof s->previous);
     }
     return ARCHIVE_END;
+}
+
+/* ---- the extent of damage ---- */
+
+/* Returns ARCHIVE_END if a restore from `f` passes `to_ts` without the object. */
+static enum archive_result find_in_plan(const struct catalog *c, const struct catalog_full *f,
+                                        const struct data_object *o, uint64_t to_ts,
+                                        struct object_error *error)
+{
+    struct plan *plan;
+    struct plan_step step;
+    enum archive_result result = plan_open(c, f->to_ms, f->id, &plan, error);
+    while (result == ARCHIVE_OK && (result = plan_next(plan, &step, error)) == ARCHIVE_OK) {
+        bool is_needed = step.object.id == o->id;
+        plan_step_deinit(&step);
+        if (is_needed) break;
+        if (plan_done_ts(plan) >= to_ts) result = ARCHIVE_END;
+    }
+    plan_free(plan);
+    return result;
+}
+
+/* A restore needs the log after its bases. Only a plan can decide for an object that was shipped
+ * among the bases, because each group's base has its own time. */
+static enum archive_result mark_object(const struct catalog *c, const struct catalog_full *f,
+                                       const struct data_object *o, struct archive_damage *marks,
+                                       struct object_error *error)
+{
+    uint64_t from_ts = UINT64_MAX, to_ts = 0;
+    for (const struct piece *p = o->pieces; p < o->pieces + o->piece_count; p++)
+        if (p->kind != PIECE_BASE)
+            from_ts = u64_min(from_ts, p->from_ts), to_ts = u64_max(to_ts, p->to_ts);
+        else if (p->full == f->id)
+            (void)damage_mark(marks, f->id, 0);
+    int64_t intact_ms = from_ts >> 16 ? archive_ms_ended_by(from_ts) : 0;
+    if (to_ts <= f->base_ts_min || intact_ms >= f->to_ms) return ARCHIVE_OK;
+    enum archive_result result =
+        intact_ms < f->from_ms ? find_in_plan(c, f, o, to_ts, error) : ARCHIVE_OK;
+    if (result == ARCHIVE_FAILED) return result;
+    if (result != ARCHIVE_END) (void)damage_mark(marks, f->id, intact_ms);
+    return ARCHIVE_OK;
+}
+
+enum archive_result scrub_mark_damage(const struct archive *a, struct scrub s, uint64_t full,
+                                      struct archive_damage *marks, struct object_error *error)
+{
+    struct catalog *c = nullptr;
+    struct index x = {};
+    uint32_t count = 0;
+    enum archive_result result = catalog_load(a, &c, error);
+    const struct catalog_full *fulls = result == ARCHIVE_OK ? catalog_fulls(c, &count) : nullptr;
+    if (result == ARCHIVE_OK) result = index_read_trusted(a, s.signed_since, s.index, &x, error);
+    if (result == ARCHIVE_OK) result = index_check_order(a, &x, s.previous, error);
+    /* The fault may have been in the first read of the index. */
+    bool is_object = result == ARCHIVE_OK && s.object < x.object_count &&
+                     (result = check_object(a, &s, &x.objects[s.object], error)) == ARCHIVE_DAMAGED;
+    bool is_index = !is_object && result != ARCHIVE_OK && result != ARCHIVE_FAILED;
+    if (is_index) (void)damage_mark(marks, full, 0);
+    for (uint32_t i = 0; i < count && result != ARCHIVE_FAILED; i++)
+        if (is_object)
+            result = mark_object(c, &fulls[i], &x.objects[s.object], marks, error);
+        else if (is_index && fulls[i].id < full)
+            (void)damage_mark(marks, fulls[i].id, 0);
+    index_deinit(&x);
+    catalog_free(c);
+    return result == ARCHIVE_FAILED ? result : ARCHIVE_OK;
 }

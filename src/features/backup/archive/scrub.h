@@ -6,7 +6,7 @@
 #ifndef SYNOD_FEATURES_BACKUP_ARCHIVE_SCRUB_H
 #define SYNOD_FEATURES_BACKUP_ARCHIVE_SCRUB_H
 
-#include "features/backup/archive/catalog.h"
+#include "features/backup/archive/damage.h"
 
 /* The least that a request adds to scrub.cost_bytes. */
 #define SCRUB_REQUEST_BYTES (64u << 10)
@@ -34,5 +34,12 @@ enum archive_result scrub_find_start(const struct archive *a, uint64_t first_ind
  * object or index that has caused it. */
 enum archive_result scrub_step(const struct archive *a, struct scrub *s, uint64_t budget_bytes,
                                struct object_error *error);
+
+/* Adds to `marks` the restore points that need the damaged object at which `s` has stopped while it
+ * read `full`. The contents of a damaged index are unknown, so it marks `full` and all older ones.
+ * Returns ARCHIVE_OK, or ARCHIVE_FAILED if it must be repeated. */
+[[nodiscard]] enum archive_result scrub_mark_damage(const struct archive *a, struct scrub s,
+                                                    uint64_t full, struct archive_damage *marks,
+                                                    struct object_error *error);
 
 #endif

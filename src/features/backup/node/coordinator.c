@@ -48,7 +48,8 @@ void coordinator_free(struct backup *b)
     catalog_free(c->index.catalog);
     buf_deinit(&c->view.cursors);
     damage_deinit(&c->index.losses.record);
-    buf_deinit(&c->index.losses.unreadable);
+    damage_deinit(&c->index.losses.unstored);
+    damage_deinit(&c->replacement.marks);
     buf_deinit(&c->view.ranges);
     buf_deinit(&c->view.damaged);
     buf_deinit(&c->view.fulls);

@@ -57,8 +57,8 @@ struct loss_job {
     bool was_claimed;      /* The archive has had an index. */
     int64_t known_ms;      /* The archive has had this restore point. */
     int64_t unrecorded_ms; /* when it turned out to lack one of those; 0 once that is stored */
-    struct buf unreadable; /* uint64_t: the full backups whose marks are not stored yet */
-    bool is_unwritten;     /* The stored record lacks something. */
+    struct archive_damage unstored; /* the marks that are not stored yet */
+    bool is_unwritten;              /* The stored record lacks something. */
 };
 
 enum index_task { INDEX_LOAD, INDEX_CLAIM, INDEX_DISPUTE, INDEX_APPEND /* and then prune */ };
@@ -146,13 +146,14 @@ struct check {
 struct replacement_job {
     struct io_work work;
     bool running;
-    bool is_late;             /* Several full backups wait to be pruned. */
-    uint64_t step_at, due_at; /* the beginning of the last step, and of the next */
+    bool is_late;               /* Several full backups wait to be pruned. */
+    uint64_t step_at, retry_at; /* the beginning of the last step, and the earliest next one */
     struct archive archive;
     struct catalog_full full;    /* Its id is 0 if nothing is to be read. */
     uint64_t first_index, start; /* as in struct check_job */
     struct scrub scrub;
-    enum archive_result result; /* of the last step; ARCHIVE_END if `full` is intact */
+    enum archive_result result;  /* of the last step; ARCHIVE_END if `full` is intact */
+    struct archive_damage marks; /* the effect of the fault, if that is ARCHIVE_DAMAGED */
     struct object_error error;
     char problem[BACKUP_ERROR_BYTES]; /* The event loop may read it while the job runs. */
 };
@@ -269,8 +270,8 @@ void replacement_tick(struct backup_coordinator *c);
 
 /* ---- losses.c ---- */
 
-/* Marks a full backup, even if the target rejects the record. Call it while no index job runs. */
-void losses_mark(struct backup_coordinator *c, uint64_t full);
+/* Adds the marks, even if the target rejects the record. Call it while no index job runs. */
+void losses_mark(struct backup_coordinator *c, const struct archive_damage *marks);
 /* Call it before the index job starts, once its task is set. */
 void losses_prepare(struct backup_coordinator *c);
 /* Stores the losses that the record lacks. After a failure, the next call tries again. It runs in

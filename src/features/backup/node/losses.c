@@ -21,11 +21,11 @@ void losses_prepare(struct backup_coordinator *c)
         l->known_ms = s->point_ms;
 }
 
-void losses_mark(struct backup_coordinator *c, uint64_t full)
+void losses_mark(struct backup_coordinator *c, const struct archive_damage *marks)
 {
     struct loss_job *l = &c->index.losses;
-    buf_append(&l->unreadable, &full, sizeof full);
-    (void)damage_mark(&l->record, full, 0);
+    damage_merge(&l->unstored, marks);
+    damage_merge(&l->record, marks);
     l->is_unwritten = true;
 }
 
@@ -75,8 +75,7 @@ enum archive_result losses_read(struct index_job *j, struct object_error *error)
     enum archive_result result = damage_read(&j->archive, &l->record, error);
     if (result != ARCHIVE_OK) return result;
     damage_assume_worst(&l->record, j->catalog);
-    for (size_t i = 0; i < ARRAY_COUNT(l->unreadable, uint64_t); i++)
-        (void)damage_mark(&l->record, ((const uint64_t *)l->unreadable.data)[i], 0);
+    damage_merge(&l->record, &l->unstored);
     return ARCHIVE_OK;
 }
 
@@ -95,7 +94,7 @@ enum archive_result losses_record(struct index_job *j, struct object_error *erro
     if (l->unrecorded_ms) l->record.lost_ms = l->unrecorded_ms, l->record.is_accepted = false;
     if (damage_write(j->catalog, &l->record, error) != ARCHIVE_OK) return ARCHIVE_FAILED;
     l->unrecorded_ms = 0;
-    buf_clear(&l->unreadable);
+    damage_deinit(&l->unstored);
     l->is_unwritten = false;
     return ARCHIVE_OK;
 }

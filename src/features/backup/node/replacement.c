@@ -23,10 +23,14 @@ static void run_step(void *ctx) /* on a pool thread */
     if (j->result == ARCHIVE_DAMAGED &&
         check_was_pruned(&j->archive, j->start, &j->result, &j->error))
         j->result = ARCHIVE_REFUSED;
+    if (j->result != ARCHIVE_DAMAGED) return;
+    struct object_error error;
+    if (scrub_mark_damage(&j->archive, j->scrub, j->full.id, &j->marks, &error) != ARCHIVE_OK)
+        j->result = ARCHIVE_FAILED, j->error = error;
 }
 
 /* Without a fixed rate, the read makes no pauses if pruning has fallen behind or the backup fails,
- * because the target may be full. */
+ * because the target may be full. A change of the setting also affects the current pause. */
 static uint64_t pause_after_step(const struct backup_coordinator *c)
 {
     const struct replacement_job *j = &c->replacement;
@@ -48,10 +52,9 @@ static void on_step_done(void *ctx)
     node_begin_event(n);
     node_schedule_tick(n, 0);
     j->running = false;
-    j->due_at = j->step_at + pause_after_step(c);
     j->problem[0] = 0;
     if (j->result == ARCHIVE_OK || j->result == ARCHIVE_END) return;
-    j->due_at = u64_max(j->due_at, n->now + backup_patience(n, RETRY_INTERVALS));
+    j->retry_at = n->now + backup_patience(n, RETRY_INTERVALS);
     if (j->result != ARCHIVE_FAILED) return;
     c->errors++;
     backup_set_error(j->problem, "cannot prune, because full backup %llu cannot be read: %s",
@@ -63,7 +66,7 @@ void replacement_tick(struct backup_coordinator *c)
     struct replacement_job *j = &c->replacement;
     struct node *n = c->backup->node;
     if (j->running || !j->full.id || j->result == ARCHIVE_END || j->result == ARCHIVE_DAMAGED ||
-        !node_due(n, j->due_at))
+        !node_due(n, u64_max(j->retry_at, j->step_at + pause_after_step(c))))
         return;
     j->running = true;
     j->step_at = n->now;
@@ -81,20 +84,32 @@ static bool is_wanted(const struct backup_coordinator *c, struct retention reten
     return expired && catalog_fulls(c->index.catalog, &count)[expired].began_ms == f->began_ms;
 }
 
+/* Records the damage, unless the archive was emptied, and lets the read go on after the object,
+ * which only other full backups may need. */
 static void mark(struct backup_coordinator *c)
 {
-    const struct replacement_job *j = &c->replacement;
-    losses_mark(c, j->full.id);
+    struct replacement_job *j = &c->replacement;
+    uint32_t count;
+    const struct catalog_full *fulls = catalog_fulls(c->index.catalog, &count);
+    for (const struct catalog_full *f = fulls; f < fulls + count; f++)
+        if (f->id <= j->full.id && f->began_ms <= j->full.began_ms) {
+            losses_mark(c, &j->marks);
+            break;
+        }
     node_log_event(c->backup->node, LOG_LEVEL_ERROR, "backup",
-                   "backup: full backup %llu is damaged, so the one before it is kept; run synod "
-                   "backup verify: %s",
+                   "backup: the read of full backup %llu before a prune has found damage; run "
+                   "synod backup verify: %s",
                    (unsigned long long)j->full.id, j->error.text);
+    damage_deinit(&j->marks);
+    j->scrub.object++;
+    j->result = ARCHIVE_OK;
 }
 
 /* Starts again with `full`, which is {0} if nothing is to be read. */
 static void aim(struct backup_coordinator *c, struct catalog_full full, bool is_late)
 {
-    c->replacement = (struct replacement_job){.due_at = c->replacement.due_at,
+    damage_deinit(&c->replacement.marks);
+    c->replacement = (struct replacement_job){.retry_at = c->replacement.retry_at,
                                               .is_late = is_late,
                                               .archive = c->index.archive,
                                               .full = full,
@@ -111,11 +126,13 @@ uint64_t replacement_find(struct backup_coordinator *c, struct retention retenti
 {
     const struct replacement_job *j = &c->replacement;
     if (j->running) return 0;
-    bool goes_on = is_wanted(c, retention);
+    bool was_damaged = j->result == ARCHIVE_DAMAGED;
+    if (was_damaged) mark(c);
+    bool goes_on = is_wanted(c, retention) &&
+                   !(was_damaged && damage_clip(retention.damage, j->full).to_ms < j->full.to_ms);
     if (goes_on && j->result == ARCHIVE_OK) return 0;
     if (goes_on && j->result == ARCHIVE_END && c->backup->node->now < j->step_at + VALID_FOR)
         return j->full.id;
-    if (goes_on && j->result == ARCHIVE_DAMAGED) mark(c);
     uint32_t count, expired = catalog_expired_fulls(c->index.catalog, retention);
     struct catalog_full f = {0};
     if (expired) f = catalog_fulls(c->index.catalog, &count)[expired];

@@ -1336,6 +1336,37 @@ TEST(a_prune_keeps_the_predecessor_of_a_full_backup_whose_damage_nobody_has_foun
     stop(&t);
 }
 
+TEST(a_damaged_log_object_marks_the_later_points_of_every_full_backup_that_needs_it)
+{
+    struct fixture t;
+    struct archive_damage marks = {};
+    struct object_error error;
+    start(&t, 1, 2, 1);
+    command(&t, "CONFIG SET backup-check-rate 0");
+    write_keys(&t, 5);
+    make_fulls(&t);
+    write_keys(&t, 1);
+    expect_moments(&t, 0);
+    cluster_run(&t.c, 3000);
+    damage_last(&t, FOLDER_DATA, true);
+    make_fulls(&t);
+    struct catalog *catalog = load(&t);
+    const struct archive *a = catalog_archive(catalog);
+    struct catalog_status s = catalog_status(catalog);
+    struct scrub scrub = {s.first_index, .last_index = s.last_index,
+                          .download_bytes_max = UINT64_MAX};
+    uint64_t newest = coordinator_view(node_of(&t))->restorable.id;
+    assert_int_equal(scrub_step(a, &scrub, UINT64_MAX, &error), ARCHIVE_DAMAGED);
+    assert_int_equal(scrub_mark_damage(a, scrub, newest, &marks, &error), ARCHIVE_OK);
+    assert_int_equal(damage_write(catalog, &marks, &error), ARCHIVE_OK);
+    assert_true(is_listed(&t, t.moment[0].ms) && is_listed(&t, s.restorable_ms));
+    assert_int_equal(restored_keys(&t, t.moment[1].ms), -1);
+    assert_false(is_listed(&t, t.moment[1].ms));
+    damage_deinit(&marks);
+    catalog_free(catalog);
+    stop(&t);
+}
+
 TEST(a_damaged_record_of_losses_may_have_marked_every_full_backup, CI)
 {
     struct fixture t;
