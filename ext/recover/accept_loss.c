@@ -217,6 +217,8 @@ static bool confirm(const struct loss *l, bool yes)
         if (!status_flag(n, "up") && !status_is(n, "status", "removed"))
             printf("Node %lld is down. If it has these keys, start it instead.\n",
                    status_number(n, "id"));
+    puts("A node that was far behind may have older values, which are deleted too. To read them,\n"
+         "run `synod recover --apart --outdated` on a copy of its data directory first.");
     if (yes) return true;
     printf("Type 'yes' to delete %" PRIu64 " keys", l->keys);
     return terminal_confirm(" for good: ");

@@ -47,7 +47,7 @@ static const char usage[] =
 
 struct recover {
     bool yes, dry_run, salvage, without_backup, set_aside, hold, has_hold;
-    bool mix_times, has_mix_times, accept_damage, apart;
+    bool mix_times, has_mix_times, accept_damage, apart, outdated;
     log_line_fn *log; /* Set if the server recovers by itself. */
     const char *backup_id, *backup_until;
     struct server_options node;
@@ -404,6 +404,8 @@ static void print_loss(const struct recover *r)
                     : "Every transaction is kept entirely or not at all.");
     if (r->mix_times)
         puts("Because of --mix-times, writes may be missing although later ones are kept.");
+    if (r->outdated)
+        puts("Because of --outdated, values may lack writes, and deleted keys may return.");
     print_rows_at_risk(plan);
     puts("Feeds, jobs and snapshots are not recovered.");
 }
@@ -554,6 +556,8 @@ static int make_plan(struct recover *r, int dir_count, char **dirs)
     if (status == EXIT_DONE) status = check_input(r);
     if (status == EXIT_DONE) status = check_need(r);
     if (status != EXIT_DONE) return status;
+    for (size_t i = 0; r->outdated && i < r->survey.count; i++)
+        survivor_admit_holes(r->survey.survivors[i]);
     struct recovery_input input = {r->survey.survivors,
                                    r->has_two_histories ? 0 : r->survey.count,
                                    r->backup_ms ? r->backup.catalog : NULL,
@@ -904,6 +908,9 @@ static int cmd_recover(int argc, char **argv)
         {"apart", OPTION_FLAG, &r.apart,
          .help = "Salvage the directory of a former node into a separate database, while its "
                  "cluster may run. It uses neither the backup nor the network."},
+        {"outdated", OPTION_FLAG, &r.outdated,
+         .help = "Also use the old rows that an unfinished copy from another replica has not "
+                 "replaced. They may lack writes."},
         {"set-aside", OPTION_FLAG, &r.set_aside,
          .help = "Only move this host's data to a subdirectory, so that the node can join the "
                  "recovered cluster."},
@@ -919,6 +926,7 @@ static int cmd_recover(int argc, char **argv)
         {"--set-aside", .excludes = "--hold"},
         {"--mix-times", .excludes = "--salvage"},
         {"--apart", "--data"},
+        {"--outdated", "--apart"},
         {"--apart",
          .excludes = "--config --mix-times --backup-id --backup-until --set-aside --hold"},
         {0}};

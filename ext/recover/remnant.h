@@ -4,7 +4,8 @@
  * *remnant* is what the replicas of one history can read of such a slot: the rows that a point read
  * returns, and those that their logs write. A witness has only the latter.
  *
- * INV-REMNANT-1: each row of a remnant is current as of the newest of those logs.
+ * INV-REMNANT-1: each row of a remnant is current as of the newest of those logs, unless the
+ * operator has asked for outdated ones (survivor_admit_holes).
  * INV-REMNANT-2: a row is then deleted only if it depends on a lost one (remnant_trim.h).
  *
  * Threading: the functions block on the survivors and the engine. */

@@ -71,6 +71,11 @@ void survivor_replica_deinit(struct survivor_replica *r)
     range_set_deinit(&r->holes);
 }
 
+void survivor_admit_holes(struct survivor *s)
+{
+    for (uint32_t i = 0; i < s->count; i++) range_set_deinit(&s->replica[i].holes);
+}
+
 struct survivor_replica *survivor_find(const struct survivor *s, uint32_t group)
 {
     if (!s->count) return NULL;

@@ -107,6 +107,10 @@ struct survivor {
 bool survivor_open(struct survivor *s, char *error, size_t error_size);
 void survivor_close(struct survivor *s);
 
+/* Makes the rows in the holes readable, although they may lack writes. Their slots still count as
+ * incomplete, so a salvage checks their values (remnant.h). */
+void survivor_admit_holes(struct survivor *s);
+
 /* Returns true if the replica's base has all rows of the slot. */
 bool survivor_has_rows(const struct survivor_replica *r, uint16_t slot);
 

@@ -83,6 +83,33 @@ def a_lost_disk_and_a_bad_block_on_each_survivor_lose_nothing(env):
         until(60, "every key is readable", lambda: not unreadable(n))
 
 
+@scenario(limit=300, backends=("epoll",), tag="slow", real_timers=True)
+def a_snapshot_leaves_the_last_copy_of_unreadable_keys_obtainable(env: Env) -> None:
+    c = loaded(env)
+    first, second, behind = c.nodes
+    first.start(), second.start()
+    until(60, "the group serves", lambda: not unreadable(first))
+    first.do("CONFIG", "SET", "dead-node-timeout", "1s")
+    first.do("SET", "later", "kept")
+    # An erasure frees the log that a dead node lacks, and then waits for that node.
+    with subprocess.Popen([env.synod, "erase", "--wait", "--at", f"{first.host}:{first.port}"], text=True,
+                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as erase:
+        expect(any(" 98 %" in line for line in erase.stdout), "the erasure has freed the log")
+        erase.kill()
+    for n in first, second:
+        n.kill()
+        flip(n, 100)
+    for n in c.nodes:
+        n.start()
+    until(90, "only the damage is missing", lambda: "no replica can read some keys" in behind.log_text())
+    behind.kill()
+    (apart,) = env.cluster(nodes=1, groups=1, log_mib=8).nodes
+    shutil.copytree(behind.dir, apart.dir)
+    run([env.synod, "recover", "--data", apart.dir, "--apart", "--outdated", "--yes"], check=True)
+    apart.start()
+    until(60, "the copy has the key", lambda: apart.do("GET", "k:100") == value(100))
+
+
 def fill_from_backup(env, advice, nodes):
     c = loaded(env, nodes, backup=True)
     for n in c.nodes:
