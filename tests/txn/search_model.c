@@ -118,7 +118,7 @@ static void step_search(struct search *m, struct state s, int i, int g)
         return;
     } else if (!o->has_time) { /* The coordinator's clock may be ahead. */
         o->has_time = true;
-        for (; o->time < LAST_TIME; o->time++) visit(m, &s);
+        for (int later = o->time + 1; later <= LAST_TIME; o->time = (uint8_t)later++) visit(m, &s);
     } else if (!may_unlock(m, o)) {
         settle(m, &s, i, g);
         p->stage = SETTLED;
