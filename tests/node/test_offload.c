@@ -313,7 +313,7 @@ TEST(an_offloaded_read_waits_for_a_transaction_that_persists_its_key)
     client_check(k, "SET a v PX 400\r\nHSETEX b PX 400 FIELDS 1 f v", OK ":1\r\n");
     client_check(k, "BEGIN\r\nPERSIST a\r\nHPERSIST b FIELDS 1 f", OK ":1\r\n*1\r\n:1\r\n");
     cluster_run(&c, 600);
-    client_check(one, "KEYS a", "*1\r\n$1\r\na\r\n");
+    client_check(one, "SCAN 0 MATCH a COUNT 1000", "*2\r\n$1\r\n0\r\n*1\r\n$1\r\na\r\n");
     client_sendf(one, "GET a"), client_sendf(two, "HGET b f");
     cluster_run(&c, 100);
     client_check(k, "COMMIT", OK);
