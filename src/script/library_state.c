@@ -244,33 +244,33 @@ static bool is_scalar(int type)
     return type == LUA_TNUMBER || type == LUA_TSTRING || type == LUA_TBOOLEAN;
 }
 
-/* Pops the saved value and the present one. Returns true if a number, string or flag has changed,
- * or if a flag has appeared. Anything else that replaces nil counts as a cache. */
+/* Pops the saved value and the present one. Returns true if a number, string or flag has changed
+ * or appeared. A table or a function that replaces nil counts as a cache. */
 static bool pop_changed_scalar(lua_State *L)
 {
     int saved = lua_type(L, -1);
     bool is_nan = saved == LUA_TNUMBER && isnan(lua_tonumber(L, -1));
-    bool changed = saved == LUA_TNIL ? lua_isboolean(L, -2)
+    bool changed = saved == LUA_TNIL ? is_scalar(lua_type(L, -2))
                                      : is_scalar(saved) && !is_nan && !lua_rawequal(L, -1, -2);
     lua_pop(L, 2);
     return changed;
 }
 
-static bool is_named_flag(lua_State *L)
+static bool is_named_scalar(lua_State *L)
 {
-    return lua_type(L, -2) == LUA_TSTRING && lua_isboolean(L, -1);
+    return lua_type(L, -2) == LUA_TSTRING && is_scalar(lua_type(L, -1));
 }
 
-static int count_flags(lua_State *L, int table)
+static int count_scalars(lua_State *L, int table)
 {
     int count = 0;
-    for (lua_pushnil(L); lua_next(L, table); lua_pop(L, 1)) count += is_named_flag(L);
+    for (lua_pushnil(L); lua_next(L, table); lua_pop(L, 1)) count += is_named_scalar(L);
     return count;
 }
 
 /* These functions return the name of such a change, or NULL. The items of a list do not count,
  * because lists serve as scratch space. */
-static const char *added_flag(lua_State *L, int table, int copy)
+static const char *added_scalar(lua_State *L, int table, int copy)
 {
     int saved = lua_gettop(L) + 1;
     lua_newtable(L);
@@ -279,24 +279,25 @@ static const char *added_flag(lua_State *L, int table, int copy)
         lua_rawset(L, saved);
     }
     for (lua_pushnil(L); lua_next(L, table); lua_settop(L, saved + 1))
-        if (is_named_flag(L) && !push_entry(L, saved, saved + 1)) return lua_tostring(L, saved + 1);
+        if (is_named_scalar(L) && !push_entry(L, saved, saved + 1))
+            return lua_tostring(L, saved + 1);
     return NULL;
 }
 
 static const char *changed_field(lua_State *L, int table, int copy)
 {
-    int flags = 0;
+    int scalars = 0;
     for (int at = LIST_FIRST + 1, end = list_end(L, copy); at < end; at += 2) {
         lua_rawgeti(L, copy, at);
         if (lua_type(L, -1) == LUA_TSTRING) {
             (void)push_entry(L, table, lua_gettop(L));
             lua_rawgeti(L, copy, at + 1);
-            flags += lua_isboolean(L, -1);
+            scalars += is_scalar(lua_type(L, -1));
             if (pop_changed_scalar(L)) return lua_tostring(L, -1);
         }
         lua_pop(L, 1);
     }
-    return count_flags(L, table) > flags ? added_flag(L, table, copy) : NULL;
+    return count_scalars(L, table) > scalars ? added_scalar(L, table, copy) : NULL;
 }
 
 static const char *changed_upvalue(lua_State *L, int function, int copy)
@@ -310,8 +311,7 @@ static const char *changed_upvalue(lua_State *L, int function, int copy)
     return NULL;
 }
 
-/* A library that fills a cache or initializes a variable on first use is right without its earlier
- * state. */
+/* A library that builds a table on first use is right without its earlier state. */
 void library_state_end_call(struct script_engine *e, lua_State *L)
 {
     if (!e->library || !e->library->changed || e->library->ref == LUA_NOREF) return;

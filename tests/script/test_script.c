@@ -230,7 +230,7 @@ static const char *call(struct fixture *f, const char *function, const char *cod
 
 #define COUNTER                                                                                    \
     "#!lua name=counter\nlocal n\nredis.register_function('count', function(keys, args) n = "      \
-    "(n or 0) + 1 return {n, keys[1], args[1], redis.call('incr', keys[1])} end)"
+    "{(n or {0})[1] + 1} return {n[1], keys[1], args[1], redis.call('incr', keys[1])} end)"
 
 TEST(functions_keep_no_state_between_calls)
 {
@@ -313,13 +313,13 @@ TEST(no_change_to_a_variable_of_a_library_reaches_the_next_call)
 
 TEST(a_call_that_counts_in_a_variable_of_its_library_fails_and_writes_nothing)
 {
-    static const char *const counters[] = {"n = n + 1",       "n = 'closed'", "n = nil",
-                                           "t.x = t.x + 1",   "put(t)",       "t.x = false",
-                                           "t.closed = true", "none = true"};
-    static const char *const names[] = {"'n'", "'n'", "'n'",      "'x'",
-                                        "'x'", "'x'", "'closed'", "'none'"};
+    static const char *const counters[] = {
+        "n = n + 1",   "n = 'closed'",    "n = nil",     "t.x = t.x + 1",   "put(t)",
+        "t.x = false", "t.closed = true", "none = true", "none = 'closed'", "t.y = (t.y or 0) + 1"};
+    static const char *const names[] = {"'n'", "'n'",      "'n'",    "'x'",    "'x'",
+                                        "'x'", "'closed'", "'none'", "'none'", "'y'"};
     enum { CHANGES = sizeof counters / sizeof *counters };
-    static const char *const caches[] = {"none = none or 1", "t.y = t.y or 2", "t[1] = 7",
+    static const char *const caches[] = {"none = none or {1}", "t.y = t.y or {2}", "t[1] = 7",
                                          "n = 1 n = 0"};
     struct fixture f;
     char code[1000];
@@ -360,7 +360,8 @@ TEST(a_call_pays_neither_for_other_functions_nor_for_tables_that_it_only_reads)
         "all[i] = function() return i end redis.register_function('f' .. i, all[i]) end "
         "redis.register_function('reads', function() local r = {} "
         "for i = 1, 2 do r[i] = all[i]() end table.insert(r, 3) return r end) "
-        "redis.register_function('writes', function(k) n = (n or 0) + 1 memo[k] = n return n end)";
+        "redis.register_function('writes', function(k) n = {(n or {0})[1] + 1} memo[k] = n return "
+        "n[1] end)";
     struct fixture f;
     fixture_init(&f);
     for (int round = 0; round < 3; round++) {
@@ -380,7 +381,7 @@ TEST(loaded_libraries_keep_a_bounded_amount_of_memory)
     for (int i = 0; i < 40; i++) {
         snprintf(code, sizeof code,
                  "#!lua name=l\nlocal s redis.register_function('f', "
-                 "function() s = ('%02d'):rep(2e6) return #s end)",
+                 "function() s = {('%02d'):rep(2e6)} return #s[1] end)",
                  i);
         assert_string_equal(call(&f, "f", code), "4000000");
         assert_true(script_engine_memory(f.e) < SCRIPT_MEMORY);
