@@ -5,7 +5,7 @@ import { visible } from "./format.js";
 const ELEMENTS_MAX = 500;
 const STRING_LENGTH_MAX = 4000;
 const ESCAPES = { n: "\n", r: "\r", t: "\t", a: "\x07", b: "\b" };
-const WORD = /^(?:"((?:\\.|[^"\\])*)"|'((?:\\'|[^'])*)'|([^\s"']\S*))(\s+|$)/;
+const WORD = /^(?:"((?:\\.|[^"\\])*)"|'((?:\\'|[^'])*)'|([^ \t-\r"'][^ \t-\r]*))([ \t-\r]+|$)/;
 // The commands that end what MULTI, BEGIN and WATCH begin.
 const ENDS = { MULTI: ["EXEC", "DISCARD"], BEGIN: ["COMMIT", "ROLLBACK"], WATCH: ["EXEC", "DISCARD", "UNWATCH"] };
 const PREFIXES = /^(EXPLAIN|TRACE|FIELDS)$/;
@@ -30,15 +30,19 @@ function looksLikeSyntax(word, before) {
 // malformed or ambiguous.
 export function parseCommands(line) {
   const commands = [[]];
-  for (let rest = line.trim(); rest; ) {
+  for (let rest = line.replace(/^[ \t-\r]+/, ""); rest; ) {
     const [whole, double, single, bare, space] = rest.match(WORD) ?? [];
     if (!whole) throw new Error("A quoted argument must end with its quote, followed by a space.");
+    if (/\s/.test(bare ?? ""))
+      throw new Error(`Nothing was run, because ${bare} has an unusual space. Type it again, or quote the argument.`);
+    if (/["']/.test(bare?.replace(/"(?:\\.|[^"\\])*"|'[^']*'/g, "") ?? ""))
+      throw new Error(`Nothing was run, because ${bare} has an open quote. Put quotes around the whole argument.`);
     if (bare?.length > 1 && bare.includes(";"))
       throw new Error(`Nothing was run, because ${bare} has a semicolon. Put spaces around it to separate commands, or quote the argument.`);
     if (bare && looksLikeSyntax(bare, commands.at(-1)))
       throw new Error(`Nothing was run, because ${bare} looks like a comment or an operator, and the console has neither. Remove it, or quote it if it is an argument.`);
     if (bare !== ";") commands.at(-1).push(bare ?? single?.replaceAll("\\'", "'") ?? unescape(double));
-    if (bare === ";" || /[\r\n\v\f\u2028\u2029]/.test(space)) commands.push([]);
+    if (bare === ";" || /[\r\n\v\f]/.test(space)) commands.push([]);
     rest = rest.slice(whole.length);
   }
   return commands.filter((command) => command.length);

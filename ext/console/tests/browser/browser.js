@@ -198,6 +198,8 @@ const steps = {
     for (const line of ["BEGIN", "multi ; SET tmp 2", "WATCH tmp", "DEL tmp; GET important", "DEL tmp;important",
       "DEL tmp # but keep important", "DEL tmp && GET important"])
       await enter(line, line), await see(LATEST, "Nothing was run");
+    await enter('DEL x:"very important thing"', "has an open quote");
+    await enter("DEL x\u3000important", "has an unusual space");
     await enter("BEGIN\nSET tmp 2\nROLLBACK", /OK\s+OK\s+OK/);
     await enter("GET tmp\r\nDEL tmp\nGET important", /"1"\s+\(integer\) 1\s+"1"/);
     await enter(String.raw`MSET "odd\xff" "(nil)\n" 'odd\xff' 2 ; KEYS odd* ; GET "odd\xff"`, String.raw`"(nil)\x0a"`);
