@@ -403,16 +403,32 @@ RESTORED_TEST(a_line_that_was_removed_since_the_backup_needs_a_choice)
     cluster_deinit(&c);
 }
 
-TEST(a_backup_without_a_history_needs_a_choice_if_a_line_differs_from_its_user, CI)
+RESTORED_TEST(a_missing_acl_file_and_a_removed_password_stop_the_first_start)
+{
+    struct cluster c;
+    prepare(&c, state, 1, 1, 1);
+    struct node_config *config = &c.member[0].config;
+    config->password = "secret";
+    for (int i = 0; i < 2; i++) cluster_expect_refusal(&c, 0, "no longer define ACL users");
+    config->callbacks.users_file = read_users;
+    config->restored_users = RESTORED_USERS_FILE;
+    users_text = FIRST_FILE;
+    cluster_expect_refusal(&c, 0, "users deleted, and the file has passwords that a command");
+    cluster_deinit(&c);
+}
+
+TEST(a_backup_without_a_history_needs_a_choice_unless_it_has_the_users_of_the_file, CI)
 {
     struct cluster c;
     void *old = old_disk(true);
     prepare(&c, &old, 1, 1, 1);
     c.member[0].config.callbacks.users_file = read_users;
-    users_text = FIRST_FILE;
-    cluster_expect_refusal(&c, 0, "differ for the users banned, deleted, own,");
+    users_text = "user app on >leaked";
+    cluster_expect_refusal(&c, 0, "differ for the users fired, banned, own,");
     cluster_deinit(&c);
-    expect_restored_users(&old, "user app on >leaked", RESTORED_USERS_ASK, "fired, banned, own");
+    expect_restored_users(
+        &old, "user app on >leaked\nuser fired on >f\nuser banned off >b\nuser own on >own",
+        RESTORED_USERS_ASK, "");
     engine_mem_disk_free(old);
 }
 

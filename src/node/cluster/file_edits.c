@@ -215,10 +215,13 @@ bool file_edits_start(struct node *n, bool founds, char *error, size_t error_siz
     struct file_edits *e = n->access.edits;
     if (e->unclear.size) {
         snprintf(error, error_size,
-                 "the ACL file and the restored data differ for the users %.*s, and either may be "
-                 "outdated; start with --restored-users file to apply the file, which deletes the "
-                 "users that it lacks, or with --restored-users backup to keep the restored users",
-                 (int)e->unclear.size, (const char *)e->unclear.data);
+                 "the ACL file and the restored data differ for the users %.*s, and %s; or start "
+                 "every node with --restored-users backup to keep the restored users",
+                 (int)e->unclear.size, (const char *)e->unclear.data,
+                 e->users_are_pending
+                     ? "the file has passwords that a command had removed; replace them"
+                     : "either may be outdated; start every node with --restored-users file to "
+                       "apply the file, which deletes the users that it lacks");
         return false;
     }
     if (would_delete_all_users(e)) {
@@ -317,6 +320,8 @@ void file_edits_load_record(struct node *n, struct reader *in)
         !bytes_equal(buf_bytes(&e->recorded.users), buf_bytes(&e->present.users));
 }
 
+static void apply_pending_edit(const struct node *n, struct bytes row, struct users *all);
+
 /* Makes the whole file an edit of the users of `row`. */
 static void begin_edit_of_restored(struct node *n, struct bytes row)
 {
@@ -328,24 +333,42 @@ static void begin_edit_of_restored(struct node *n, struct bytes row)
     set_present_users(n, buf_bytes(&e->file_text));
 }
 
+/* A password that a command has removed would not return, and might leave its user without any. */
+static void list_refused_lines(struct node *n, struct bytes row, struct bytes edited)
+{
+    struct file_edits *e = n->access.edits;
+    SCOPED_BUF result = {};
+    struct users *all = users_decode(row);
+    apply_pending_edit(n, row, all);
+    users_encode(all, &result);
+    users_release(all);
+    file_history_list_different(buf_bytes(&result), edited, &e->unclear);
+}
+
 void file_edits_note_restore(struct node *n, struct bytes row, bool is_recovery)
 {
     struct file_edits *e = n->access.edits;
-    enum restored_users choice = is_recovery ? RESTORED_USERS_BACKUP : n->config.restored_users;
     SCOPED_BUF names = {}, edited = {}, file = buf_copy(buf_bytes(&e->present.users));
-    if (!e->has_users_file) return;
+    enum restored_users choice = n->config.restored_users;
+    if (is_only_word(buf_bytes(&e->file_text), DELETE_COMMENT)) choice = RESTORED_USERS_FILE;
+    if (is_recovery) choice = RESTORED_USERS_BACKUP;
     if (choice != RESTORED_USERS_FILE && file_history_is_latest(row, buf_bytes(&file))) return;
+    if (!e->has_users_file && (e->keeps_users || choice == RESTORED_USERS_BACKUP)) return;
+    /* A node without any option for access is a rehearsal, whose options were never edited. */
+    bool has_lost_file = n->access.password.size && file_history_has_latest(row);
+    if (!e->has_users_file && choice == RESTORED_USERS_ASK && !has_lost_file) return;
     begin_edit_of_restored(n, row);
     load_onto(row, buf_bytes(&e->users_text), &edited);
-    enum file_match match = file_history_match(row, buf_bytes(&edited), &names);
-    if (choice == RESTORED_USERS_FILE) {
+    if (choice == RESTORED_USERS_FILE || !e->has_users_file) {
         e->version = e->position = file_history_version(row);
-        e->has_record = e->users_are_pending = true;
+        e->has_record = true;
+        e->users_are_pending = e->has_users_file; /* otherwise note_missing_file decides */
+        if (e->has_users_file) list_refused_lines(n, row, buf_bytes(&edited));
         return;
     }
-    if (match == FILE_DIFFERS && choice == RESTORED_USERS_ASK)
-        replace(&e->unclear, buf_bytes(&names));
-    if (match != FILE_MATCHES) replace(&e->start_users, buf_bytes(&e->recorded.users));
+    file_history_list_different(row, buf_bytes(&edited), &names);
+    if (choice == RESTORED_USERS_ASK) replace(&e->unclear, buf_bytes(&names));
+    if (names.size) replace(&e->start_users, buf_bytes(&e->recorded.users));
     replace(&e->recorded.users, buf_bytes(&file));
     set_present_users(n, buf_bytes(&e->file_text));
 }

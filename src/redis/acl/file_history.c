@@ -553,21 +553,22 @@ bool file_history_is_latest(struct bytes row, struct bytes file)
     return version && version == version_of_event(row, event_of(0, EVENT_LATEST_FILE));
 }
 
-enum file_match file_history_match(struct bytes row, struct bytes file, struct buf *names)
+bool file_history_has_latest(struct bytes row)
+{
+    return version_of_event(row, event_of(0, EVENT_LATEST_FILE));
+}
+
+void file_history_list_different(struct bytes row, struct bytes file, struct buf *names)
 {
     struct users *all = users_decode(row), *lines = users_decode(file);
     for (uint32_t i = 0; i < lines->count; i++)
         if (!users_have_same_rules(lines->user[i],
                                    users_find(all, bytes_str(lines->user[i]->name))))
             put_name(lines->user[i], names);
-    bool has_other_line = names->size;
     for (uint32_t i = 0; i < all->count; i++)
         if (!users_find(lines, bytes_str(all->user[i]->name))) put_name(all->user[i], names);
     users_release(all);
     users_release(lines);
-    if (!names->size) return FILE_MATCHES;
-    bool has_latest = version_of_event(row, event_of(0, EVENT_LATEST_FILE));
-    return has_other_line || has_latest ? FILE_DIFFERS : FILE_MAY_BE_SAME;
 }
 
 /* ---- a running node ---- */

@@ -61,16 +61,10 @@ void file_history_note_load(struct bytes row, const struct users *before, const 
                                            struct users *all, struct buf *events,
                                            struct buf *error);
 
-enum file_match : uint8_t {
-    FILE_MATCHES,     /* it has exactly the users of the row */
-    FILE_MAY_BE_SAME, /* no latest file is known, and the row only has further users */
-    FILE_DIFFERS,
-};
+[[nodiscard]] bool file_history_has_latest(struct bytes row);
 [[nodiscard]] bool file_history_is_latest(struct bytes row, struct bytes file);
-/* Compares the users of a backup with the row of an ACL file, which may have been edited since.
- * Appends the first names that differ. */
-[[nodiscard]] enum file_match file_history_match(struct bytes row, struct bytes file,
-                                                 struct buf *names);
+/* Appends the first names whose users differ between two rows, or are missing in one. */
+void file_history_list_different(struct bytes row, struct bytes file, struct buf *names);
 /* Returns the position of a node whose file has changed between these two rows. */
 [[nodiscard]] uint32_t file_history_advance(struct bytes row, struct bytes before,
                                             struct bytes after, uint32_t position);

@@ -342,7 +342,7 @@ static void reply_lost(const struct view *v, uint64_t token, struct reply *out)
         [LOCK_LOSS_CONFLICT] = "it lost a lock conflict with an older transaction or command",
         [LOCK_LOSS_IDLE_READER] =
             "it was idle while a writer waited for a key that it had only read",
-        [LOCK_LOSS_SEARCH] = "it conflicted with a search of an index that covers its keys",
+        [LOCK_LOSS_SEARCH] = "it conflicted with a search or KEYS that covers its keys",
         [LOCK_LOSS_SCAN] = "a scan of all keys found that data which it had read had expired",
         [LOCK_LOSS_FLUSH] = "a database that it had used was being flushed",
         [LOCK_LOSS_SNAPSHOT] = "a snapshot was created that it could no longer precede",
