@@ -215,7 +215,8 @@ static bool confirm(const struct loss *l, bool yes)
 {
     STATUS_EACH (n, l->status, "nodes")
         if (!status_flag(n, "up") && !status_is(n, "status", "removed"))
-            printf("Node %lld is down. If it has these keys, start it instead.\n",
+            printf("Node %lld is down. It may have these keys. Copy its data directory, and "
+                   "start it instead.\n",
                    status_number(n, "id"));
     puts("A node that was far behind may have older values, which are deleted too. To read them,\n"
          "run `synod recover --apart --outdated` on a copy of its data directory first.");
