@@ -2,6 +2,7 @@
 #include "base/array.h"
 #include "base/assert.h"
 #include "base/mem.h"
+#include "redis/types/random_ranks.h"
 #include "redis/command/args.h"
 #include "redis/encoding/fields.h"
 #include "redis/command/scan.h"
@@ -334,16 +335,12 @@ static int choice_by_reply_index(const void *a, const void *b)
     return (x->reply_index > y->reply_index) - (x->reply_index < y->reply_index);
 }
 
-/* Draws distinct ranks by selection sampling. Floyd's algorithm would need a set, and visiting
- * every rank costs no more than the scan that follows. */
-static void draw_distinct(struct view *v, struct sampler *c, uint64_t fields)
+static bool draw_distinct(struct view *v, struct sampler *c, uint64_t fields)
 {
-    uint32_t need = c->count;
-    for (uint64_t index = 0; need; index++) {
-        if (prng_below(&v->random, fields - index) >= need) continue;
-        c->choices[c->count - need].index = index;
-        need--;
-    }
+    uint64_t *rank = random_ranks_draw(v, fields, c->count);
+    for (uint32_t i = 0; rank && i < c->count; i++) c->choices[i].index = rank[i];
+    mem_free(rank);
+    return !v->missed;
 }
 
 static void reply_choice(struct reply *out, const struct sampler *c, const struct choice *chosen,
@@ -397,8 +394,8 @@ static void choose(struct view *v, const struct object *o, uint64_t fields, uint
     for (uint32_t i = 0; i < count; i++) c.choices[i].reply_index = i;
     if (repeat)
         for (uint32_t i = 0; i < count; i++) c.choices[i].index = prng_below(&v->random, fields);
-    else
-        draw_distinct(v, &c, fields);
+    else if (!draw_distinct(v, &c, fields))
+        return mem_free(c.choices);
     qsort(c.choices, count, sizeof *c.choices, choice_by_index);
     if (visit_chosen(v, o, &c)) {
         ASSERT(c.at == count);

@@ -4,6 +4,7 @@
  * All sets therefore store their members in the same order, so union, intersection and difference
  * are computed by merging. A random member is selected by drawing a random rank. Replies list a
  * small set in Redis's order (redis/encoding/compact.h). */
+#include "redis/types/random_ranks.h"
 #include "redis/types/sets_internal.h"
 #include "redis/command/args.h"
 #include "rdb/pack.h"
@@ -140,38 +141,7 @@ static void cmd_smove(struct view *v, const struct cmd_args *a, struct reply *ou
 
 /* ---- random members ---- */
 
-#define DENSE      4 /* a sample above 1/DENSE of the set is drawn by visiting every rank */
-#define DRAW_NS    100
-#define DRAW_BYTES 40 /* upper bound on the memory per drawn rank */
-
-static int by_rank(const void *a, const void *b)
-{
-    uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
-    return (x > y) - (x < y);
-}
-
-/* Draws `count` distinct ranks below `size`, uniformly at random, in ascending order. The caller
- * frees the array. */
-static uint64_t *draw(struct view *v, uint64_t size, uint64_t count)
-{
-    uint64_t *rank = mem_alloc(count * sizeof *rank), n = 0;
-    struct map drawn = {0};
-    if (count > size / DENSE) {
-        for (uint64_t i = 0; n < count; i++)
-            if (prng_below(&v->random, size - i) < count - n) rank[n++] = i;
-        return rank;
-    }
-    /* Floyd's algorithm: i cannot have been drawn yet */
-    for (uint64_t i = size - count; i < size; i++) {
-        uint64_t r = prng_below(&v->random, i + 1);
-        if (map_get(&drawn, r)) r = i;
-        map_put(&drawn, r, rank);
-        rank[n++] = r;
-    }
-    map_deinit(&drawn);
-    qsort(rank, count, sizeof *rank, by_rank);
-    return rank;
-}
+#define DRAW_NS 100
 
 static void reply_ranks(struct counted_map *e, const uint64_t *rank, uint64_t count,
                         struct reply *out)
@@ -223,8 +193,8 @@ static void reply_one(struct counted_map *e, uint64_t rank, struct reply *out)
 static void reply_some(struct counted_map *e, uint64_t count, struct reply *out)
 {
     struct view *v = e->rows->view;
-    if (!view_sorts(v, count) || !view_allocates(v, count * DRAW_BYTES)) return;
-    uint64_t *rank = draw(v, e->count, count);
+    uint64_t *rank = random_ranks_draw(v, e->count, count);
+    if (!rank) return;
     reply_array(out, count);
     reply_ranks(e, rank, count, out);
     mem_free(rank);
@@ -287,8 +257,8 @@ static void pop_some(struct collection *c, uint64_t count, struct reply *out)
 {
     struct counted_map *e = &c->map[0];
     struct view *v = e->rows->view;
-    if (!view_sorts(v, count) || !view_allocates(v, count * DRAW_BYTES)) return;
-    uint64_t *rank = draw(v, e->count, count);
+    uint64_t *rank = random_ranks_draw(v, e->count, count);
+    if (!rank) return;
     reply_set(out, count);
     reply_ranks(e, rank, count, out);
     /* highest rank first, so the other ranks stay valid */
