@@ -264,6 +264,8 @@ void layers_pin_scan_end(const struct layers_pin *p, struct engine_iter *scan);
  * disk if necessary. Leaves the disk blocks in the storage engine's cache for later reads. */
 enum engine_result layers_pin_fetch(const struct layers_pin *p, struct bytes key,
                                     struct buf *value);
+/* Estimates the bytes that [lo, hi) has in the engine's present files. May block on the disk. */
+uint64_t layers_pin_file_bytes(const struct layers_pin *p, struct bytes lo, struct bytes hi);
 /* Reads a key range in order to load it into the storage engine's cache. It combines a snapshot of
  * the memtables with the engine's current state, so the values may not be from a single moment. Use
  * them only as hints for further prefetching. */

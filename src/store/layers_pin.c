@@ -205,6 +205,11 @@ enum engine_result layers_pin_fetch(const struct layers_pin *p, struct bytes key
     return ENGINE_FOUND;
 }
 
+uint64_t layers_pin_file_bytes(const struct layers_pin *p, struct bytes lo, struct bytes hi)
+{
+    return p->engine->ops->range_bytes(p->engine, lo, hi);
+}
+
 void layers_pin_scan_end(const struct layers_pin *p, struct engine_iter *scan)
 {
     if (scan) engine_iter_free(p->engine, scan);

@@ -650,3 +650,47 @@ TEST(reading_the_gaps_of_a_sparse_string_counts_as_work)
     assert_int_equal(offloaded_count(&c), 1);
     cluster_deinit(&c);
 }
+
+static typeof(((struct engine_ops){}).iter_seek) real_seek;
+static uint64_t seeks;
+
+static void count_seek(struct engine_iter *it, struct bytes key)
+{
+    seeks++;
+    real_seek(it, key);
+}
+
+/* The reply is built on the event loop first, and then from the pinned files. */
+TEST(an_offloaded_read_of_a_whole_collection_reads_the_pinned_rows_ahead)
+{
+    enum { FIELDS = 3000 };
+    struct cluster c;
+    SCOPED_BUF expected = {}, got = {};
+    cluster_init(&c, 1, 1, 1);
+    struct node *n = c.member[0].node;
+    struct client *k = client_open(&c, 0);
+    for (int round = 0; round < 2; round++) {
+        for (int i = 0; i < FIELDS; i += 1 + 49 * round)
+            client_sendf(k, "HSET h field%d %040d", i, round), (void)client_reply(k, &got);
+        world_enter(c.w, 0);
+        if (!round) assert_true(group_flush(n->group[0]));
+        world_leave(c.w, 0);
+        cluster_run(&c, 1000);
+    }
+    n->config.inline_read_ns = UINT64_MAX;
+    client_sendf(k, "HGETALL h");
+    struct bytes all = client_reply(k, &expected);
+    n->config.inline_read_ns = 1;
+    uint64_t offloaded = n->stats.offloaded;
+    const struct engine_ops *real = n->config.engine->ops;
+    struct engine_ops counting = *real;
+    real_seek = real->iter_seek;
+    counting.iter_seek = count_seek;
+    n->config.engine->ops = &counting;
+    client_sendf(k, "HGETALL h");
+    assert_true(bytes_equal(client_reply(k, &got), all));
+    assert_int_equal(n->stats.offloaded, offloaded + 1);
+    assert_in_range(seeks, 1, FIELDS / 50);
+    n->config.engine->ops = real;
+    cluster_deinit(&c);
+}

@@ -37,9 +37,10 @@
 #include "redis/internal/participant.h"
 #include "shard/effects.h"
 #include "shard/key_layout.h"
-#include "shard/row_copies.h"
+#include "shard/read_ahead.h"
 
 #define KEPT_COPIES_BYTES_MAX (256u << 10) /* after view_release_rows */
+constexpr size_t READ_AHEAD_DIVISOR = 4;   /* of the working memory */
 
 struct offload {
     struct users *users; /* a reference, because the node's users may be replaced meanwhile */
@@ -65,6 +66,7 @@ struct offload {
     enum failure failure; /* of that reply */
 
     struct row_copies copies;
+    struct read_ahead ahead;
     /* For a read: a copy of the group's locks, which can keep keys from expiring. Otherwise its own
      * locks. */
     struct lock_table locks;
@@ -152,6 +154,7 @@ void offload_free(struct request *r)
     buf_deinit(&a->missing_locks);
     locks_clear(&a->locks);
     row_copies_free(&a->copies);
+    read_ahead_deinit(&a->ahead);
     state_free(a);
     buf_deinit(&a->lo);
     buf_deinit(&a->hi);
@@ -209,6 +212,7 @@ static enum view_result source_get(void *ctx, struct bytes key, struct bytes *va
     struct offload *a = ctx;
     struct bytes found = {0};
     if (row_copies_find(&a->copies, key, value)) return VIEW_FOUND;
+    if (row_copies_find(&a->ahead.rows, key, value)) return VIEW_FOUND;
     enum engine_result r = read_row(a, key, &found);
     *value = (struct bytes){0};
     if (r != ENGINE_FOUND) return result_of(a, r);
@@ -220,6 +224,9 @@ static enum view_result source_get(void *ctx, struct bytes key, struct bytes *va
         return VIEW_MISS;
     }
     *value = row_copies_add(&a->copies, key, found);
+    if (!is_search(a->r->command))
+        read_ahead_note(&a->ahead, a->state, key, found.size,
+                        a->view.memory_max / READ_AHEAD_DIVISOR);
     return VIEW_FOUND;
 }
 
@@ -292,6 +299,7 @@ static void run(void *ctx)
     command_run(r->command, v, &r->args, &out);
     if (!v->missed) view_compact(v);
     row_copies_free(&a->copies); /* the reply may wait for a long time */
+    read_ahead_deinit(&a->ahead);
     a->reply_bytes_needed = replica_reply_bytes_needed(v, 0);
 }
 
