@@ -67,7 +67,7 @@ node_sources = files(
   'groups/scrub.c',
   'groups/shadow.c',
   'router/abandon.c',
-  'router/client_queue.c', 'router/client_wait.c',
+  'router/client_queue.c', 'router/order_waiver.c', 'router/client_wait.c',
   'router/deadline.c',
   'router/fanout.c',
   'router/flow_control.c',

@@ -91,6 +91,54 @@ TEST(without_the_setting_a_write_overtakes_one_in_another_group)
     cluster_deinit(&c);
 }
 
+TEST(a_user_or_a_connection_waives_the_order_for_itself_and_from_that_command_on)
+{
+    struct cluster c;
+    struct client *holder = begin(&c, 4, true), *observer = client_open(&c, 1);
+    struct client *k = client_open(&c, (leader_of(&c, "a") + 1) % 3);
+    static const struct {
+        const char *first, *second;
+        bool overtakes;
+    } steps[] = {
+        {"AUTH loose any\r\nSET a new", "SET b new", true},
+        {"CLIENT ORDERED-PIPELINES YES\r\nSET a new", "SET b new", false},
+        {"SET a new", "SET b new\r\nCLIENT ORDERED-PIPELINES NO", false},
+        {"SET a new", "SET b new", true},
+        {"RESET\r\nSET a new", "SET b new", false},
+        {"SET a new", "SET b new\r\nAUTH loose any", false},
+        {"SET a new", "SET b new", true},
+        {"AUTH default any\r\nSET a new", "SET b new", false},
+    };
+    client_check(holder, "ACL SETUSER loose on nopass ~* +@all ordered-pipelines=no", OK);
+    for (size_t i = 0; i < sizeof steps / sizeof *steps; i++)
+        if (overtakes(holder, observer, k, steps[i].first, steps[i].second, true) !=
+            steps[i].overtakes)
+            fail_msg("step %zu", i);
+    client_check(holder, "CONFIG SET ordered-pipelines no", OK);
+    client_check(k, "CLIENT ORDERED-PIPELINES YES", OK);
+    assert_false(overtakes(holder, observer, k, "SET a new", "SET b new", true));
+    cluster_deinit(&c);
+}
+
+TEST(a_leader_halts_a_forwarded_pipeline_only_if_its_connection_keeps_the_order)
+{
+    for (int keeps = 0; keeps < 2; keeps++) {
+        struct cluster c;
+        struct client *holder = begin(&c, 1, !keeps);
+        struct client *k = client_open(&c, (cluster_leader(&c, 0) + 1) % 3);
+        client_check(k, keeps ? "CLIENT ORDERED-PIPELINES YES" : "CLIENT ORDERED-PIPELINES NO", OK);
+        hold_a(holder);
+        client_sendf(k, "SET a 1");
+        cluster_run(&c, 1000);
+        client_sendf(k, "SET b 1");
+        cluster_run(&c, 15000);
+        assert_true(next_is_like(k, "-TRYAGAIN*locked*"));
+        assert_true(next_is_like(k, keeps ? HALTED : OK));
+        client_check(k, "EXISTS b", keeps ? ":0\r\n" : ":1\r\n");
+        cluster_deinit(&c);
+    }
+}
+
 TEST(no_kind_of_write_overtakes_one_that_waits_for_a_lock, CI)
 {
     char first_once[40], second_once[40]; /* with a new token in each case */

@@ -91,6 +91,18 @@ REMEDY(SPLIT_PIPELINES, pipelines_lose_their_order)
     expect_split(r);
 }
 
+REMEDY(COSTLY_PIPELINES, a_user_waives_the_order)
+{
+    cluster_init(r->c, 3, 4, 0);
+    cluster_run(r->c, 1000);
+    remedy_call(r, "SYNOD SET layout-period-ms 500");
+    app = (struct application){{client_open(r->c, 0)}, "GET k:%d"};
+    r->load = keep_busy;
+    remedy_await(r, 10);
+    remedy_follow(r, "`ACL SETUSER NAME ordered-pipelines=no`");
+    remedy_call(r, "ACL SETUSER default ordered-pipelines=no");
+}
+
 REMEDY(SPLIT_HOT_SLOT, keys_get_more_tags, CI)
 {
     start_busy(r, 3, "GET {one}%d");

@@ -83,7 +83,7 @@ TEST(a_command_and_acl_rules_that_name_it_wait_for_its_cluster_version)
     init_old(&c, 3, 1);
     struct client *k = client_open(&c, 0);
     expect_start(k, "SYNOD VERSION-GATE", "-ERR 'version-gate' is available once all nodes");
-    expect_start(k, rule, "-ERR a rule names a command that needs cluster version");
+    expect_start(k, rule, "-ERR a rule, or a command that it names, needs cluster version");
     client_check(k, "ACL SETUSER u +synod|status", "+OK\r\n");
     for (uint32_t i = 0; i < 3; i++) restart_as(&c, i, CLUSTER_VERSION, false);
     cluster_run(&c, 3000);

@@ -127,6 +127,9 @@ void load_report_tick(struct node *n);
 uint64_t load_report_interval(const struct node *n); /* in ns */
 /* Returns true if the cluster makes decisions from the measurements, so that nodes send them. */
 bool load_report_is_needed(const struct node *n);
+/* Returns the recent share of this node's commands that are in ordered pipelines over several
+ * slots. It is current only if the cluster has several groups, or reports are needed. */
+[[nodiscard]] unsigned load_report_pipelined_percent(const struct node *n);
 /* Returns the longest round trip in ns that two reachable nodes have recently reported for the link
  * between them, or 0 if there is none. */
 uint64_t load_report_rtt_max(struct node *n);

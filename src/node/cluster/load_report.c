@@ -278,6 +278,13 @@ static void measure_load(struct load_reports *l)
     own->hottest = hottest_group(n);
 }
 
+unsigned load_report_pipelined_percent(const struct node *n)
+{
+    const struct load_reports *l = n->cluster.load_reports;
+    if (!l || l->per_minute[LAYOUT_KEYED] < LAYOUT_COMMANDS_MIN) return 0;
+    return (unsigned)(100 * l->per_minute[LAYOUT_PIPELINED] / l->per_minute[LAYOUT_KEYED]);
+}
+
 /* Returns the shortest link to a node of the zone. Updates the longest link of all. */
 static struct layout_link measure_zone(struct node *n, const struct zone *z,
                                        struct layout_link *farthest)
@@ -455,8 +462,11 @@ void load_report_tick(struct node *n)
         if (needs_sizes(n)) sizes_start(l);
     }
     sample_loads(l);
-    if (!load_report_is_needed(n) || !node_every(n, &l->next_at, load_report_interval(n))) return;
+    bool is_needed = load_report_is_needed(n);
+    if (!is_needed && n->group_count == 1) return;
+    if (!node_every(n, &l->next_at, load_report_interval(n))) return;
     measure_load(l);
+    if (!is_needed) return;
     measure_rtts(l, reports_rtts(n));
     if (awaits_sizes) return;
     own_report(l)->at = n->now;

@@ -1,6 +1,7 @@
 /* Authentication: determines the user of a connection. Permissions are checked by
  * redis/command/admission.h. */
 #include "node/frontend/login.h"
+#include "node/router/order_waiver.h"
 #include "node/frontend/observer.h"
 #include "node/frontend/users_file.h"
 #include "redis/acl/password.h"
@@ -59,6 +60,7 @@ static void set_user(struct client *c, struct user *u, bool authenticated)
     c->authenticated = authenticated;
     c->needs_auth = !authenticated && (!needs_no_password(u) || is_at_client_limit(u));
     u->clients += !c->needs_auth;
+    client_update_order(c);
 }
 
 static struct user *certificate_user(const struct node *n, const struct io_conn *conn)

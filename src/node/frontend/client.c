@@ -11,6 +11,7 @@
  * input. A client that reaches that limit and reads no reply for CLIENT_STUCK_NS is deadlocked, so
  * its connection is closed. */
 #include "node/frontend/client_bus.h"
+#include "node/router/order_waiver.h"
 #include "node/frontend/wind_down.h"
 #include "node/frontend/observer.h"
 #include "node/frontend/pipeline_order.h"
@@ -511,9 +512,7 @@ static size_t client_data(void *ctx, struct io_conn *conn, struct bytes in)
     client_requeue_lost(c);
     cluster_config_admit(c);
     c->active_at = n->now;
-    /* A migration orders its writes itself (guarantee G28). */
-    c->order.strict = setting_number(n, SETTING_ORDERED_PIPELINES) && !c->follow_epoch;
-    c->order.sharded = c->order.strict && n->group_count > 1;
+    client_update_order(c);
     size_t done = dispatch_input(c, in);
     if (c->args.capacity > PARSER_ARGS_KEPT_MAX && !c->args.expected) resp_args_deinit(&c->args);
     order_note_parsed(&c->order, done, done < in.size);

@@ -1,6 +1,7 @@
 /* The CLIENT subcommands that describe, configure, pause and close connections. Those that concern
  * other connections run on all nodes (client_bus.h). */
 #include "node/frontend/client_bus.h"
+#include "node/router/order_waiver.h"
 #include "node/frontend/client_filter.h"
 
 #define LABEL_BYTES_MAX 4096u /* of a connection's name, library name or library version */
@@ -97,6 +98,14 @@ static void local_client_no_evict(struct local_context *l)
 static void local_client_no_touch(struct local_context *l)
 {
     on_off(l, &l->c->no_touch);
+}
+
+static void local_client_ordered_pipelines(struct local_context *l)
+{
+    if (!arg_is(l, 2, "yes") && !arg_is(l, 2, "no")) return reply_error(l->out, ERR_SYNTAX);
+    l->c->own_waiver = arg_is(l, 2, "yes") ? CALLER_ORDER_KEPT : CALLER_ORDER_WAIVED;
+    client_update_order(l->c);
+    reply_ok(l->out);
 }
 
 static void local_client_reply(struct local_context *l)
@@ -315,6 +324,7 @@ const struct local_handler client_handlers[] = {
     {"client|list", local_client_list},
     {"client|no-evict", local_client_no_evict},
     {"client|no-touch", local_client_no_touch},
+    {"client|ordered-pipelines", local_client_ordered_pipelines},
     {"client|pause", local_client_pause},
     {"client|reply", local_client_reply},
     {"client|setinfo", local_client_setinfo},

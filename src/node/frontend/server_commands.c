@@ -67,6 +67,7 @@ static void local_reset(struct local_context *l)
     c->db = 0;
     c->reply_mode = CLIENT_REPLY_ON;
     buf_deinit(&c->labels.name);
+    c->own_waiver = CALLER_ORDER_OF_CLUSTER;
     auth_begin(c);
     list_remove(&c->monitor);
     c->readonly = c->no_evict = c->no_touch = c->labels.wants_cluster = false;

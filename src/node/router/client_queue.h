@@ -190,7 +190,7 @@ struct client {
     bool paused, closing; /* closing: close once all replies are sent */
     bool in_doubt;        /* close the connection instead of sending the next reply */
     struct client_output output;
-    uint8_t reply_mode, handoff;
+    uint8_t reply_mode, handoff, waiver, own_waiver; /* see order_waiver.h for the last two */
     bool readonly, no_evict, no_touch;
     struct user *user;          /* points into node->access */
     uint32_t follow_epoch;      /* set by SYNOD FOLLOW ATTACH; 0 for an ordinary connection */
@@ -247,7 +247,7 @@ struct client {
 /* Returns the settings under which the client's next command runs. */
 static inline struct caller client_caller(const struct client *c)
 {
-    return (struct caller){c->user_id, c->follow_epoch, c->db, c->version, c->no_touch, false};
+    return (struct caller){c->user_id, c->follow_epoch, c->db, c->version, c->no_touch, c->waiver};
 }
 
 /* ---- client_queue.c ---- */

@@ -5,6 +5,7 @@
  * This file creates requests, ends them and enforces their deadlines. request_route.c decides where
  * one runs, request_evaluate.c runs it here, and request_peer.c handles what other nodes send. */
 #include "node/router/request_internal.h"
+#include "node/router/order_waiver.h"
 #include "base/mem.h"
 #include "node/replica/read_index.h"
 #include "node/core/rtt.h"
@@ -224,7 +225,7 @@ static void keep_outcome_unknown(struct request *r)
  * node, the commands that wait behind it here must return to that node too. */
 static void fence_behind_failure(const struct request *r)
 {
-    bool strict = setting_number(r->node, SETTING_ORDERED_PIPELINES) && !r->caller.follow_epoch;
+    bool strict = caller_keeps_order(r->node, &r->caller);
     bool halts = order_outcome_halts(failure_outcome(r->failure.why), r->writes ? ORDER_WRITES : 0);
     bool closes = failure_closes_connection(r->failure.why) && command_runs_others(r->command);
     if (((strict && halts) || closes)) leader_order_fence_set(r);

@@ -540,8 +540,8 @@ bool wire_get_snap(struct bytes payload, struct wire_snap *s)
 /* Flags in the database byte of a command, because its flags byte has no free bit. */
 #define DB_WITH_FOLLOW_EPOCH 0x80
 #define DB_LATE              0x40
-/* A database byte of 0 is otherwise omitted. A ballot, `is_woken` and the real database byte follow
- * it. */
+/* A database byte of 0 is otherwise omitted. A ballot, a byte with `is_woken` and twice the
+ * caller's order, and the real database byte follow it. */
 #define DB_WITH_PROMISED 0
 /* This bit is set in both RESP versions. It is cleared in a command that has an attempt. */
 #define VERSION_WITHOUT_ATTEMPT 0x02
@@ -555,14 +555,14 @@ void wire_put_command_head(struct buf *rows, const struct wire_command *c)
     buf_varint(rows, c->group);
     uint8_t version = c->attempt ? c->caller.version - VERSION_WITHOUT_ATTEMPT : c->caller.version;
     bool has_place = c->publisher.epoch || c->publisher.is_muted;
-    bool is_extended = c->promised || c->caller.is_woken;
+    bool is_extended = c->promised || c->caller.is_woken || c->caller.order;
     buf_u8(rows, (uint8_t)(version | (c->traced ? 0x80 : 0) | (c->slot_hi ? 0x40 : 0) |
                            (db || is_extended ? 0x20 : 0) | (c->caller.user_id ? 0x10 : 0) |
                            (has_place ? 0x08 : 0) | (c->caller.no_touch ? 0x04 : 0)));
     if (is_extended) {
         buf_u8(rows, DB_WITH_PROMISED);
         buf_varint(rows, c->promised);
-        buf_u8(rows, c->caller.is_woken);
+        buf_u8(rows, (uint8_t)(c->caller.is_woken | c->caller.order << 1));
     }
     if (db || is_extended) buf_u8(rows, db);
     if (c->caller.follow_epoch) buf_u32(rows, c->caller.follow_epoch);
@@ -603,12 +603,15 @@ bool wire_get_command(struct reader *r, struct wire_command *c, struct buf *stor
     bool ranged = (flags & 0x40) != 0;
     c->caller.db = flags & 0x20 ? reader_u8(r) : 0;
     c->promised = 0;
-    c->caller.is_woken = false;
+    uint8_t state = 0;
     if (flags & 0x20 && c->caller.db == DB_WITH_PROMISED) {
         c->promised = reader_varint(r);
-        c->caller.is_woken = reader_u8(r);
+        state = reader_u8(r);
         c->caller.db = reader_u8(r);
     }
+    if (state >> 1 > CALLER_ORDER_KEPT) return false;
+    c->caller.is_woken = state & 1;
+    c->caller.order = state >> 1;
     c->caller.follow_epoch = c->caller.db & DB_WITH_FOLLOW_EPOCH ? reader_u32(r) : 0;
     c->late = c->caller.db & DB_LATE;
     c->caller.db &= DB_LATE - 1;

@@ -120,7 +120,8 @@ void overlap_describe(const struct user *a, const struct user *b, struct buf *ru
                           .ops_max = stricter(a->ops_max, b->ops_max),
                           .bytes_max = stricter(a->bytes_max, b->bytes_max),
                           .lag_max_ms =
-                              a->lag_max_ms < b->lag_max_ms ? a->lag_max_ms : b->lag_max_ms};
+                              a->lag_max_ms < b->lag_max_ms ? a->lag_max_ms : b->lag_max_ms,
+                          .waives_order = a->waives_order && b->waives_order};
     const struct user *fewer = a == b || has_selectors(a, b) ? b
                                : has_selectors(b, a)         ? a
                                                              : nullptr;

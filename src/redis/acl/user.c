@@ -378,6 +378,8 @@ static const char *apply_user_rule(struct user *u, struct bytes rule)
         u->on = is("on");
     else if (is("nopass") || is("resetpass"))
         u->nopass = is("nopass"), buf_clear(&u->hashes);
+    else if (is("ordered-pipelines=no") || is("ordered-pipelines=default"))
+        u->waives_order = is("ordered-pipelines=no");
     else if (is("clearselectors"))
         selectors_truncate(u, 1);
     else if (is("reset"))
@@ -466,6 +468,7 @@ static void put_flags(const struct user *u, struct buf *out)
     if (u->bytes_max) buf_printf(out, " maxbytes=%u", u->bytes_max);
     if (u->ops_max) buf_printf(out, " maxops=%u", u->ops_max);
     if (u->lag_max_ms) buf_printf(out, " maxlag=%u", u->lag_max_ms);
+    if (u->waives_order) buf_printf(out, " ordered-pipelines=no");
 }
 
 void user_describe(const struct user *u, struct buf *out)

@@ -60,6 +60,7 @@ struct user {
      * means unlimited. */
     uint32_t clients_max, ops_max, bytes_max;
     uint32_t lag_max_ms; /* unless it is 0, the connections begin with READONLY MAXLAG */
+    bool waives_order;   /* as with CLIENT ORDERED-PIPELINES NO; needs cluster version 28 */
     struct buf hashes;
     /* The user's ACL selectors (sets of permissions). The first holds the user's top-level rules;
      * each of the others comes from rules in parentheses. */

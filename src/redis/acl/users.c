@@ -239,12 +239,15 @@ static bool apply_change(struct users *all, struct bytes row, const struct cmd_a
     return true;
 }
 
+constexpr unsigned WAIVER_CLUSTER_VERSION = 28;
+
 /* Returns the lowest cluster version at which all nodes can parse the rules of all users. */
 static unsigned required_cluster_version(const struct users *all)
 {
     unsigned version = 0;
     for (uint32_t i = 0; i < all->count; i++) {
         const struct user *u = all->user[i];
+        if (u->waives_order && version < WAIVER_CLUSTER_VERSION) version = WAIVER_CLUSTER_VERSION;
         for (const struct selector *s = u->selector; s < u->selector + u->selectors; s++)
             if (s->cluster_version > version) version = s->cluster_version;
     }
@@ -263,7 +266,7 @@ bool map_change_users(struct map_change *c, const struct cmd_args *a, uint32_t *
     if (apply_change(all, stored, a, &events, &error)) users_encode(all, &list);
     if (!error.size && required_cluster_version(all) > c->settings.cluster_version)
         buf_printf(&error,
-                   "a rule names a command that needs cluster version %u; retry after "
+                   "a rule, or a command that it names, needs cluster version %u; retry after "
                    "`synod upgrade finish`",
                    required_cluster_version(all));
     if (list.size > USERS_BYTES_MAX)

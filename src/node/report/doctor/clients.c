@@ -3,6 +3,7 @@
  * also learn it from SYNOD HOT. */
 #include "node/report/doctor/doctor.h"
 #include "base/array.h"
+#include "node/cluster/cluster.h"
 #include "node/core/traffic.h"
 
 #include <stdio.h>
@@ -73,6 +74,8 @@ static void describe_example(struct diagnosis *d)
     suggest_rule(d, name[0], name[1]);
 }
 
+constexpr unsigned COSTLY_PIPELINES_PERCENT = 25;
+
 static const struct obstacle {
     const char *name; /* see layout_obstacle_name */
     enum finding_kind kind;
@@ -103,9 +106,24 @@ static void report_obstacle(struct diagnosis *d, const struct obstacle *o)
     if (spans_slots) describe_example(d);
 }
 
+/* A cluster that has split for its size pays for such pipelines although no node is busy. */
+static void check_pipelines(struct diagnosis *d)
+{
+    unsigned percent = load_report_pipelined_percent(d->node);
+    if (percent < COSTLY_PIPELINES_PERCENT || doctor_number(d, "layout", "groups") < 2 ||
+        !strcmp(doctor_text(d, "layout", "split_obstacle"), "pipelines"))
+        return;
+    doctor_add(d, FINDING_COSTLY_PIPELINES, SEVERITY_ADVICE, d->self,
+               "%u%% of its commands are in pipelines over several slots, which run as "
+               "transactions to keep their order",
+               percent);
+    describe_example(d);
+}
+
 void doctor_check_clients(struct diagnosis *d)
 {
     check_hot_keys(d);
+    check_pipelines(d);
     for (const struct obstacle *o = obstacles; o < obstacles + COUNT_OF(obstacles); o++)
         if (!strcmp(o->name, doctor_text(d, "layout", "split_obstacle"))) report_obstacle(d, o);
 }

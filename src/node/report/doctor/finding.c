@@ -18,7 +18,9 @@ const struct doctor_check_info doctor_checks[DOCTOR_CHECKS] = {
     [CHECK_LATENCY] = {"latency", "few or no commands take over 0.5 s"},
     [CHECK_ERRORS] = {"errors", "no node reports damage or an internal error"},
     [CHECK_HOT_KEYS] = {"hot-keys", "no key dominates a node's load"},
-    [CHECK_SHARDING] = {"sharding", "the cluster reports no obstacle to an automatic split"},
+    [CHECK_SHARDING] =
+        {"sharding",
+         "the cluster reports no obstacle to an automatic split, and no costly pipelines"},
     [CHECK_SITES] = {"sites", "no link or mirror is late or stopped"},
     [CHECK_CLIENTS] = {"clients", "no application causes an incident"},
 };

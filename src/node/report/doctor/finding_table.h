@@ -22,6 +22,10 @@
     "Spread the data over several keys, or cache it in the clients with `CLIENT TRACKING`. More "  \
     "nodes do not help one key."
 #define FIX_TAG "Give keys that are used together the same {tag}."
+#define FIX_WAIVER                                                                                 \
+    " If an application does not rely on the order of different keys, waive that order for its "   \
+    "user with `ACL SETUSER NAME ordered-pipelines=no`, or for all with "                          \
+    "`CONFIG SET ordered-pipelines no`."
 
 /* clang-format off */
 #define FINDING_TABLE(X) \
@@ -186,9 +190,8 @@
     X(BUSIEST_KEY, HOT_KEYS, OWN, FIX_HOT_KEY) \
     \
     X(SPLIT_KEYS, SHARDING, VIEW, FIX_TAG) \
-    X(SPLIT_PIPELINES, SHARDING, VIEW, \
-      FIX_TAG " If no application relies on the order of different keys, run " \
-      "`CONFIG SET ordered-pipelines no`.") \
+    X(SPLIT_PIPELINES, SHARDING, VIEW, FIX_TAG FIX_WAIVER) \
+    X(COSTLY_PIPELINES, SHARDING, OWN, FIX_TAG FIX_WAIVER) \
     X(SPLIT_HOT_SLOT, SHARDING, VIEW, \
       "Divide the keys that `SYNOD HOT` lists among more keys or hash tags.") \
     X(SPLIT_CONNECTIONS, SHARDING, VIEW, "Spread the clients' connections over more nodes.") \
