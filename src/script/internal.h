@@ -60,6 +60,7 @@ struct library_state {
     struct json_options json;
     uint32_t stride;
     uint8_t version;
+    bool is_scratch; /* Its code declares that no call relies on the changes of an earlier one. */
 };
 
 struct chunk { /* A cached script or function library. */
@@ -288,14 +289,15 @@ bool library_describe(struct script_runner *r, struct bytes code, struct buf *fu
 /* Keeping loaded libraries between calls (library_state.c). All but library_state_drop may raise a
  * Lua error. */
 /* Keeps the library that has just been loaded, whose table of functions is on top of the stack. */
-void library_state_keep(struct script_engine *e, lua_State *L, struct library_state *s);
+void library_state_keep(struct script_engine *e, lua_State *L, struct library_state *s,
+                        struct bytes code);
 /* Undoes the latest call's changes, and pushes the table of functions. Returns false, and pushes
  * nothing, if the library must be loaded. */
 bool library_state_reuse(struct script_engine *e, lua_State *L, struct library_state *s);
 /* Must precede each call of a library's function, which is on top of the stack. */
 void library_state_begin_call(struct script_engine *e, lua_State *L, struct library_state *s);
-/* Raises an error if the call has changed a number that the next call would find reset, such as a
- * counter. Does nothing for a script, or for a library that is not kept. */
+/* Raises an error if the call has made a change that the next call would find undone, such as a
+ * count. Does nothing for a script, or for a library that is not kept. */
 void library_state_end_call(struct script_engine *e, lua_State *L);
 /* Must precede each change that a C function makes to a table, which is its first argument. */
 void library_state_note_write(lua_State *L);

@@ -143,7 +143,8 @@ static void load_library(struct script_engine *e, lua_State *L, struct chunk *c)
     lua_getfield(L, LUA_REGISTRYINDEX, REGISTRY);
     lua_pushboolean(L, false), lua_setfield(L, LUA_REGISTRYINDEX, REGISTRY);
     /* The copies of a larger library's objects could exceed the run's memory limit. */
-    if (e->used + e->limits.memory / 4 * 3 < e->used_max) library_state_keep(e, L, &c->library);
+    if (e->used + e->limits.memory / 4 * 3 < e->used_max)
+        library_state_keep(e, L, &c->library, c->code);
 }
 
 static struct chunk *chunk_of_call(struct script_engine *e, lua_State *L)

@@ -24,6 +24,8 @@ enum {
     STATE_LATEST,  /* the reach of the latest call */
 };
 
+#define SCRATCH_LINE "--synod-scratch-variables"
+
 #define MEMORY_PER_VALUE 256 /* one value may be saved for this many bytes of the memory limit */
 #define OBJECT_VALUES    12  /* a copy's own size, measured in values */
 #define VALUE_STEPS      10
@@ -239,38 +241,25 @@ static bool restore(lua_State *L, struct library_state *s)
 
 /* ---- state that a later call would miss ---- */
 
-static bool is_scalar(int type)
+/* Pops the saved value and the present one. Returns true if they differ. */
+static bool pop_changed(lua_State *L)
 {
-    return type == LUA_TNUMBER || type == LUA_TSTRING || type == LUA_TBOOLEAN;
-}
-
-/* Pops the saved value and the present one. Returns true if a number, string or flag has changed
- * or appeared. A table or a function that replaces nil counts as a cache. */
-static bool pop_changed_scalar(lua_State *L)
-{
-    int saved = lua_type(L, -1);
-    bool is_nan = saved == LUA_TNUMBER && isnan(lua_tonumber(L, -1));
-    bool changed = saved == LUA_TNIL ? is_scalar(lua_type(L, -2))
-                                     : is_scalar(saved) && !is_nan && !lua_rawequal(L, -1, -2);
+    bool are_nan = true;
+    for (int at = -2; at < 0; at++)
+        are_nan &= lua_type(L, at) == LUA_TNUMBER && isnan(lua_tonumber(L, at));
+    bool is_changed = !are_nan && !lua_rawequal(L, -1, -2);
     lua_pop(L, 2);
-    return changed;
+    return is_changed;
 }
 
-static bool is_named_scalar(lua_State *L)
+/* The next functions describe a change, or return nullptr. They may leave values on the stack. */
+static const char *describe_field(lua_State *L, int key)
 {
-    return lua_type(L, -2) == LUA_TSTRING && is_scalar(lua_type(L, -1));
+    if (lua_type(L, key) != LUA_TSTRING) return "an item in a table";
+    return lua_pushfstring(L, "the field '%s' in a table", lua_tostring(L, key));
 }
 
-static int count_scalars(lua_State *L, int table)
-{
-    int count = 0;
-    for (lua_pushnil(L); lua_next(L, table); lua_pop(L, 1)) count += is_named_scalar(L);
-    return count;
-}
-
-/* These functions return the name of such a change, or NULL. The items of a list do not count,
- * because lists serve as scratch space. */
-static const char *added_scalar(lua_State *L, int table, int copy)
+static const char *added_field(lua_State *L, int table, int copy)
 {
     int saved = lua_gettop(L) + 1;
     lua_newtable(L);
@@ -279,42 +268,43 @@ static const char *added_scalar(lua_State *L, int table, int copy)
         lua_rawset(L, saved);
     }
     for (lua_pushnil(L); lua_next(L, table); lua_settop(L, saved + 1))
-        if (is_named_scalar(L) && !push_entry(L, saved, saved + 1))
-            return lua_tostring(L, saved + 1);
-    return NULL;
+        if (!push_entry(L, saved, saved + 1)) return describe_field(L, saved + 1);
+    return nullptr;
 }
 
 static const char *changed_field(lua_State *L, int table, int copy)
 {
-    int scalars = 0;
-    for (int at = LIST_FIRST + 1, end = list_end(L, copy); at < end; at += 2) {
+    int added = 0;
+    if (!lua_getmetatable(L, table)) lua_pushnil(L);
+    lua_rawgeti(L, copy, LIST_FIRST);
+    if (pop_changed(L)) return "a metatable";
+    for (int at = LIST_FIRST + 1, end = list_end(L, copy); at < end; at += 2, added--) {
         lua_rawgeti(L, copy, at);
-        if (lua_type(L, -1) == LUA_TSTRING) {
-            (void)push_entry(L, table, lua_gettop(L));
-            lua_rawgeti(L, copy, at + 1);
-            scalars += is_scalar(lua_type(L, -1));
-            if (pop_changed_scalar(L)) return lua_tostring(L, -1);
-        }
+        (void)push_entry(L, table, lua_gettop(L));
+        lua_rawgeti(L, copy, at + 1);
+        if (pop_changed(L)) return describe_field(L, lua_gettop(L));
         lua_pop(L, 1);
     }
-    return count_scalars(L, table) > scalars ? added_scalar(L, table, copy) : NULL;
+    for (lua_pushnil(L); lua_next(L, table); lua_pop(L, 1)) added++;
+    return added ? added_field(L, table, copy) : nullptr;
 }
 
 static const char *changed_upvalue(lua_State *L, int function, int copy)
 {
-    if (lua_iscfunction(L, function)) return NULL;
     for (int at = LIST_FIRST, end = list_end(L, copy); at < end; at++) {
         const char *name = lua_getupvalue(L, function, at - LIST_FIRST + 1);
         lua_rawgeti(L, copy, at);
-        if (pop_changed_scalar(L)) return name;
+        if (pop_changed(L))
+            return *name ? lua_pushfstring(L, "the variable '%s'", name) : "an iterator";
     }
-    return NULL;
+    return nullptr;
 }
 
-/* A library that builds a table on first use is right without its earlier state. */
+/* No value shows whether it is state or a cache, so only the library's author can permit it. */
 void library_state_end_call(struct script_engine *e, lua_State *L)
 {
-    if (!e->library || !e->library->changed || e->library->ref == LUA_NOREF) return;
+    const struct library_state *s = e->library;
+    if (!s || !s->changed || s->ref == LUA_NOREF || s->is_scratch) return;
     luaL_checkstack(L, LUA_MINSTACK, "checking a library");
     int copies = push_field(L, e->library, STATE_COPIES);
     int reach = push_field(L, e->library, STATE_LATEST), object = reach + 1;
@@ -325,9 +315,9 @@ void library_state_end_call(struct script_engine *e, lua_State *L)
             (lua_istable(L, object) ? changed_field : changed_upvalue)(L, object, object + 1);
         if (!name) continue;
         lua_pushfstring(L,
-                        "ERR the function changed the variable '%s' of its library, which synod "
-                        "resets for every call; nothing was changed. Keep it in a key, or declare "
-                        "it inside the function",
+                        "ERR the function changed %s of its library, which synod resets for every "
+                        "call; nothing was changed. Keep such state in a key. If it is only a "
+                        "cache, add the line " SCRATCH_LINE " to the library",
                         name);
         (void)lua_error(L);
     }
@@ -336,7 +326,8 @@ void library_state_end_call(struct script_engine *e, lua_State *L)
 
 /* ---- calls ---- */
 
-void library_state_keep(struct script_engine *e, lua_State *L, struct library_state *s)
+void library_state_keep(struct script_engine *e, lua_State *L, struct library_state *s,
+                        struct bytes code)
 {
     if (s->reloads && s->unsaved == hash64_keyed(e->call->function, 0) && --s->reloads) return;
     lua_createtable(L, STATE_LATEST, 0);
@@ -345,10 +336,14 @@ void library_state_keep(struct script_engine *e, lua_State *L, struct library_st
     lua_newtable(L), lua_rawseti(L, -2, STATE_REACHES);
     e->unbounded = true;
     *s = (struct library_state){
-        luaL_ref(L, LUA_REGISTRYINDEX), .reloads = s->reloads,
-        .unsaved = s->unsaved,          .room = (int64_t)(e->limits.memory / MEMORY_PER_VALUE),
-        .json = e->codec.json,          .stride = e->stride,
-        .version = e->version};
+        luaL_ref(L, LUA_REGISTRYINDEX),
+        .reloads = s->reloads,
+        .unsaved = s->unsaved,
+        .room = (int64_t)(e->limits.memory / MEMORY_PER_VALUE),
+        .json = e->codec.json,
+        .stride = e->stride,
+        .version = e->version,
+        .is_scratch = memmem(code.data, code.size, SCRATCH_LINE, strlen(SCRATCH_LINE))};
     e->unbounded = false;
 }
 

@@ -228,9 +228,10 @@ static const char *call(struct fixture *f, const char *function, const char *cod
     return reply;
 }
 
+#define SCRATCH "\n--synod-scratch-variables\n"
 #define COUNTER                                                                                    \
     "#!lua name=counter\nlocal n\nredis.register_function('count', function(keys, args) n = "      \
-    "{(n or {0})[1] + 1} return {n[1], keys[1], args[1], redis.call('incr', keys[1])} end)"
+    "(n or 0) + 1 return {n, keys[1], args[1], redis.call('incr', keys[1])} end)" SCRATCH
 
 TEST(functions_keep_no_state_between_calls)
 {
@@ -311,29 +312,38 @@ TEST(no_change_to_a_variable_of_a_library_reaches_the_next_call)
     fixture_deinit(&f);
 }
 
-TEST(a_call_that_counts_in_a_variable_of_its_library_fails_and_writes_nothing)
+TEST(a_call_that_changes_its_library_fails_and_writes_nothing_unless_that_is_scratch_space)
 {
-    static const char *const counters[] = {
-        "n = n + 1",   "n = 'closed'",    "n = nil",     "t.x = t.x + 1",   "put(t)",
-        "t.x = false", "t.closed = true", "none = true", "none = 'closed'", "t.y = (t.y or 0) + 1"};
-    static const char *const names[] = {"'n'", "'n'",      "'n'",    "'x'",    "'x'",
-                                        "'x'", "'closed'", "'none'", "'none'", "'y'"};
-    enum { CHANGES = sizeof counters / sizeof *counters };
-    static const char *const caches[] = {"none = none or {1}", "t.y = t.y or {2}", "t[1] = 7",
-                                         "n = 1 n = 0"};
+    static const char *const changes[][2] = {{"n = n + 1", "'n'"},
+                                             {"n = nil", "'n'"},
+                                             {"none = 'closed'", "'none'"},
+                                             {"none = {}", "'none'"},
+                                             {"t = {}", "'t'"},
+                                             {"put(t)", "'x'"},
+                                             {"t.y = (t.y or 0) + 1", "'y'"},
+                                             {"t.sub = nil", "'sub'"},
+                                             {"t.sub[42] = true", "an item"},
+                                             {"t[1] = t[1] + 1", "an item"},
+                                             {"table.remove(t)", "an item"},
+                                             {"words()", "an iterator"},
+                                             {"setmetatable(t, {})", "a metatable"},
+                                             {"n = 1 n = 0 t.y = 1 t.y = nil", nullptr}};
     struct fixture f;
     char code[1000];
+    int count = 0;
     fixture_init(&f);
-    for (size_t i = 0; i < CHANGES + 4; i++) {
-        snprintf(
-            code, sizeof code,
-            "%s redis.register_function('f', function() %s return redis.call('incr', 'k') end)",
-            VARIABLES, i < CHANGES ? counters[i] : caches[i - CHANGES]);
-        const char *reply = call(&f, "f", code);
-        if (i < CHANGES)
-            assert_non_null(strstr(reply, names[i]));
-        else
-            assert_int_equal(atoi(reply), i - CHANGES + 1);
+    for (size_t i = 0; i < sizeof changes / sizeof *changes; i++) {
+        for (int is_scratch = 0; is_scratch < 2; is_scratch++) {
+            snprintf(code, sizeof code,
+                     "%s redis.register_function('f', function() %s "
+                     "return redis.call('incr', 'k') end)%s",
+                     VARIABLES, changes[i][0], is_scratch ? SCRATCH : "");
+            const char *reply = call(&f, "f", code);
+            if (changes[i][1] && !is_scratch)
+                assert_non_null(strstr(reply, changes[i][1]));
+            else
+                assert_int_equal(atoi(reply), ++count);
+        }
     }
     fixture_deinit(&f);
 }
@@ -342,7 +352,8 @@ TEST(a_counter_is_found_whatever_the_calls_before_it_have_done)
 {
     static const char code[] =
         VARIABLES "redis.register_function('counts', function() n = n + 1 end) "
-                  "redis.register_function('removes', function() t.sub = nil return 1 end) "
+                  "redis.register_function('removes', function() local s = t.sub t.sub = nil t.z = "
+                  "1 t.z, t.sub = nil, s return 1 end) "
                   "redis.register_function('resumes', function() return co() end)";
     struct fixture f;
     fixture_init(&f);
@@ -360,8 +371,8 @@ TEST(a_call_pays_neither_for_other_functions_nor_for_tables_that_it_only_reads)
         "all[i] = function() return i end redis.register_function('f' .. i, all[i]) end "
         "redis.register_function('reads', function() local r = {} "
         "for i = 1, 2 do r[i] = all[i]() end table.insert(r, 3) return r end) "
-        "redis.register_function('writes', function(k) n = {(n or {0})[1] + 1} memo[k] = n return "
-        "n[1] end)";
+        "redis.register_function('writes', function(k) n = (n or 0) + 1 memo[k] = n return n "
+        "end)" SCRATCH;
     struct fixture f;
     fixture_init(&f);
     for (int round = 0; round < 3; round++) {
@@ -381,7 +392,7 @@ TEST(loaded_libraries_keep_a_bounded_amount_of_memory)
     for (int i = 0; i < 40; i++) {
         snprintf(code, sizeof code,
                  "#!lua name=l\nlocal s redis.register_function('f', "
-                 "function() s = {('%02d'):rep(2e6)} return #s[1] end)",
+                 "function() s = ('%02d'):rep(2e6) return #s end)" SCRATCH,
                  i);
         assert_string_equal(call(&f, "f", code), "4000000");
         assert_true(script_engine_memory(f.e) < SCRIPT_MEMORY);

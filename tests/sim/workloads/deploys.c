@@ -30,13 +30,12 @@ static void put_change(struct deploys *w, struct sim_client *c, enum subject sub
     long long version = ++w->version;
     sim_client_begin(c, subject == FUNCTION ? "FUNCTION LOAD" : "CONFIG SET");
     if (subject == FUNCTION) {
-        snprintf(
-            text, sizeof text,
-            "#!lua name=deploy\nlocal t, n = {%lld} "
-            "redis.register_function{function_name='version', "
-            "callback=function() local v = t[1] - (n and 1 or 0) t[1], n = 0, {} return v end, "
-            "flags={'no-writes'}}",
-            version);
+        snprintf(text, sizeof text,
+                 "#!lua name=deploy\nlocal t, n = {%lld} "
+                 "redis.register_function{function_name='version', "
+                 "callback=function() local v = t[1] - (n or 0) t[1], n = 0, 1 return v end, "
+                 "flags={'no-writes'}} --synod-scratch-variables",
+                 version);
         SIM_PUT(c, "FUNCTION", "LOAD", "REPLACE", text);
     } else {
         snprintf(text, sizeof text, "%lld", version);
