@@ -350,7 +350,6 @@ void file_edits_note_restore(struct node *n, struct bytes row, bool is_recovery)
     struct file_edits *e = n->access.edits;
     SCOPED_BUF names = {}, edited = {}, file = buf_copy(buf_bytes(&e->present.users));
     enum restored_users choice = n->config.restored_users;
-    if (is_only_word(buf_bytes(&e->file_text), DELETE_COMMENT)) choice = RESTORED_USERS_FILE;
     if (is_recovery) choice = RESTORED_USERS_BACKUP;
     if (choice != RESTORED_USERS_FILE && file_history_is_latest(row, buf_bytes(&file))) return;
     if (!e->has_users_file && (e->keeps_users || choice == RESTORED_USERS_BACKUP)) return;
