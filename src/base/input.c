@@ -1,4 +1,5 @@
 #include "base/input.h"
+#include "base/glob.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -74,4 +75,11 @@ void input_trim_variables(const char *names, const char *kept)
         memmove(value, trimmed.data, trimmed.size);
         value[trimmed.size] = 0;
     }
+}
+
+bool input_is_variable(struct bytes word)
+{
+    if (bytes_glob(BYTES("$[{(]*[})]"), word, false)) return true;
+    return bytes_glob(BYTES("$[A-Z_]*"), word, false) &&
+           !bytes_glob(BYTES("$*[^A-Z0-9_]*"), word, false);
 }

@@ -200,10 +200,10 @@ static int list_add(const char *command, const char *label, const struct option 
     return EXIT_DONE;
 }
 
-static bool takes_path(const struct option *o)
+static bool takes_path(const struct option *o, const char *value)
 {
     return o->value && (strcmp(o->value, "DIR") == 0 || strcmp(o->value, "FILE") == 0 ||
-                        strcmp(o->value, "TARGET") == 0);
+                        (strcmp(o->value, "TARGET") == 0 && !strstr(value, "://")));
 }
 
 /* Config files, service managers and container runtimes pass on what a shell would have removed or
@@ -217,9 +217,11 @@ static int path_check(const char *command, const char *label, const char *path)
                     {"*#*", "a comment"},
                     {"[\"']*", "quotes"},
                     {"[ \t]*", "a blank at its start"},
-                    {"*[ \t;,]", "a blank or a separator at its end"}};
+                    {"*[ \t;,]", "a blank or a separator at its end"},
+                    {"*{{*", "a template's variable"},
+                    {"%[A-Za-z]", "a specifier, which only systemd expands"},
+                    {"*:", "the scheme of a URL"}};
     char start[PATH_MAX];
-    if (strstr(path, "://")) return EXIT_DONE;
     /* Each missing directory is checked, because the name of an existing one is intended. */
     for (size_t end = 0, missing = 0; path[end];) {
         end += 1 + strcspn(path + end + 1, "/");
@@ -243,7 +245,7 @@ int option_set(const char *command, const char *label, const struct option *o, c
     if (o->given) *o->given = true;
     if (o->kind != OPTION_FLAG && (!value || !*value))
         return cli_usage(command, "%s needs a value", label);
-    if (takes_path(o) && path_check(command, label, value) != EXIT_DONE) return EXIT_USAGE;
+    if (takes_path(o, value) && path_check(command, label, value) != EXIT_DONE) return EXIT_USAGE;
 
     switch (o->kind) {
     case OPTION_FLAG: return flag_set(command, label, o, value);

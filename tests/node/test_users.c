@@ -314,6 +314,8 @@ TEST(a_denial_with_the_prefix_of_a_module_must_name_one_of_its_commands)
     expect_prefix(admin, "ACL LOAD", "-ERR A password is empty");
     users_text = "user u on >${PASSWORD} +@all";
     expect_prefix(admin, "ACL LOAD", "-ERR A password is empty, or an unexpanded variable");
+    users_text = "user u on >\"$PASSWORD\" +@all";
+    expect_prefix(admin, "ACL LOAD", "-ERR A password is empty, or an unexpanded variable");
     users_text = "user default\u00a0off";
     expect_prefix(admin, "ACL LOAD", "-ERR A user's name has a space");
     users_text = "user default on nopass ~*\u00a0off";

@@ -89,6 +89,20 @@ def directives_for_addresses_users_and_files_take_effect(env):
 
 
 @scenario(backends=("epoll",))
+def a_start_that_would_serve_an_empty_database_or_a_guessable_password_is_refused(env):
+    port, data = free_ports(1), f"{env.dir}/data"
+    server = [env.synod, "server", "--port", str(port), "--wal-segment-size", "8mb"]
+    for path, cause in ((f"file://{data}", "a URL"), ("%h/synod", "a specifier")):
+        refused([*server, "--data", path], cause, status=2)
+    refused([*server, "--config", write(f"{env.dir}/synod.conf", f"data {data} (SSD)\n")], "a blank", status=2)
+    refused(["env", "SYNOD_REQUIREPASS=$(PASSWORD)", *server, "--data", data], "another variable", status=2)
+    conf = write(f"{env.dir}/redis.conf", f"dir {env.dir}\ncluster-enabled yes\n")
+    refused([*server[:2], conf, *server[2:]], "--seeds")
+    _, k = start(env, port, conf, "--cluster-enabled", "yes")
+    expect(k.do("SET", "k", "v") == b"OK")
+
+
+@scenario(backends=("epoll",))
 def acl_users_defines_several_users_and_refuses_an_empty_password(env):
     port, users = free_ports(1), "user default on nopass ~* +@all -@admin\nuser admin on ~* +@all >"
     done = subprocess.run([env.synod, "server", "--acl-users", users], capture_output=True, text=True, timeout=60, check=False)

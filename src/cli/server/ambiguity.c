@@ -1,5 +1,7 @@
 #include "cli/server/ambiguity.h"
 
+#include "base/input.h"
+
 #include <ctype.h>
 #include <utf8proc.h>
 
@@ -54,14 +56,13 @@ static bool has_comment(struct bytes text)
     return false;
 }
 
-/* A generated password may contain a dollar sign, so only the usual spellings count. */
 static bool has_variable(struct bytes text)
 {
     if (matches("*${*}*", text)) return true;
     while (text.size) {
         struct bytes word = bytes_cut(&text, " \t");
         if (matches(">*", word)) word = bytes_of(word.data + 1, word.size - 1);
-        if (matches("$[A-Z_]*", word) && !matches("$*[^A-Z0-9_]*", word)) return true;
+        if (input_is_variable(word)) return true;
     }
     return false;
 }

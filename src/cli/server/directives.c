@@ -8,6 +8,7 @@
 #include <ctype.h>
 #include <errno.h>
 #include <glob.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -158,6 +159,14 @@ static int deliver(struct reading *r, struct directive d, struct bytes name, str
     return read_file(r, DIRECTIVE_SYNOD_FILE, d.value);
 }
 
+/* A node would create such a directory, and serve an empty database from it. */
+static bool may_have_trailing_text(struct bytes path)
+{
+    char name[PATH_MAX];
+    snprintf(name, sizeof name, "%.*s", (int)path.size, path.data);
+    return !strchr("\"'", *name) && strpbrk(name, BLANKS) && access(name, F_OK) != 0;
+}
+
 static int read_line(struct reading *r, enum directive_source source, const char *path, int number,
                      const char *line)
 {
@@ -177,6 +186,9 @@ static int read_line(struct reading *r, enum directive_source source, const char
     snprintf(label, sizeof label, "%s:%d: %.*s", path, number, (int)name.size, line);
     const char *wrong = source == DIRECTIVE_REDIS_FILE ? ambiguity_in_redis_file(value)
                                                        : ambiguity_in_synod_file(value);
+    if (!wrong && bytes_equal_nocase(name, "data") && may_have_trailing_text(value))
+        wrong = "has a blank, so other text may follow the path; remove that, or put the path in "
+                "double quotes";
     if (bytes_equal_nocase(name, "encryption-key-command")) wrong = NULL; /* a shell reads it */
     if (bytes_equal_nocase(name, "notify-keyspace-events")) wrong = NULL; /* $ is a class */
     if (source == DIRECTIVE_SYNOD_FILE)
@@ -242,6 +254,9 @@ static int read_variable(struct reading *r, const char *entry)
     strcpy(name, label + strlen(VARIABLE_PREFIX));
     for (char *c = name; (c = strchr(c, '_'));) *c = '-';
     if (strcmp(name, "SERVER-USER") == 0) strcpy(name, "user");
+    if (input_is_variable(bytes_str(value + 1)) && !strstr(label, "_COMMAND"))
+        return cli_usage(r->command, "%s holds the name of another variable; give its value",
+                         label);
     arguments_add(&a, bytes_str(value + 1));
     return deliver(r, (struct directive){DIRECTIVE_ENVIRONMENT, .label = label}, bytes_str(name),
                    &a);

@@ -1,4 +1,5 @@
 #include "redis/acl/password.h"
+#include "base/input.h"
 #include "redis/acl/user.h"
 
 #include <openssl/sha.h>
@@ -17,9 +18,11 @@ bool password_is_in_rule(struct bytes rule)
 
 bool password_is_placeholder(struct bytes rule)
 {
-    if (bytes_starts_with(rule, ">${")) return rule.data[rule.size - 1] == '}';
-    return bytes_equal(rule, BYTES(">")) || bytes_equal(rule, BYTES(">\"\"")) ||
-           bytes_equal(rule, BYTES(">''"));
+    if (!bytes_starts_with(rule, ">")) return false;
+    struct bytes password = bytes_of(rule.data + 1, rule.size - 1);
+    if (bytes_glob(BYTES("[\"']*[\"']"), password, false))
+        password = bytes_of(password.data + 1, password.size - 2);
+    return !password.size || input_is_variable(password);
 }
 
 void password_hash_rule(struct bytes rule, struct buf *out)
