@@ -266,6 +266,42 @@ TEST(a_split_waits_if_unnoticed_damage_would_leave_the_new_group_without_a_leade
     cluster_deinit(&c);
 }
 
+/* The seal is undone if a member stays down, and is confirmed otherwise. */
+TEST(a_sealed_group_that_cannot_read_its_records_merges_or_reopens, CI)
+{
+    bool outcomes[2] = {};
+    for (uint32_t stalls = 0; stalls < 2; stalls++) {
+        struct cluster c;
+        cluster_init(&c, 3, 2, 3);
+        put_first_row(&c);
+        client_check(client_open(&c, 0), "SET {a} 1\r\nSYNOD GROUP SPLIT 1 15495", "+OK\r\n:2\r\n");
+        run(&c, 5000);
+        const struct group *right = replica_on(&c, cluster_leader(&c, 2));
+        uint32_t follower = (cluster_leader(&c, 2) + 1) % 3;
+        client_sendf(client_open(&c, 0), "SYNOD GROUP MERGE 1");
+        for (int ms = 0; !right->shard->sealed || right->shard->flushed < right->shard->sealed;
+             ms++, cluster_run(&c, 1))
+            assert_in_range(ms, 0, 10000);
+        corrupt(&c, SLOT, KEYS_TXN, KEYS_TXN);
+        restart(&c);
+        if (stalls) cluster_kill(&c, follower);
+        cluster_run(&c, 15000);
+        const struct group *g = group_of(c.member[(follower + 1) % 3].node, 2);
+        bool has_merged = g->row.state != RING_GROUP_SERVING;
+        for (uint32_t i = 0; i < 3 && !has_merged; i++) {
+            if (!c.member[i].node) continue;
+            assert_int_equal(replica_on(&c, i)->shard->sealed, 0);
+            assert_false(replica_on(&c, i)->leading);
+        }
+        outcomes[has_merged] = true;
+        for (uint32_t i = 0; i < 3; i++) engine_mem_heal(c.member[i].disk);
+        cluster_run(&c, 15000);
+        client_check(client_open(&c, (follower + 1) % 3), "INCR {a}", ":2\r\n");
+        cluster_deinit(&c);
+    }
+    assert_true(outcomes[0] && outcomes[1]);
+}
+
 static uint32_t groups_on_node_4(struct cluster *c)
 {
     const struct node *n = c->member[0].node;

@@ -236,6 +236,10 @@ static void apply(struct group *g, const struct paxos_entry *e, bool valid)
     node_mark_replies_ready(n);
     n->stats.entries++;
     n->replicas.applied_bytes += e->size;
+    if (g->leading && g->leadership.lacks_records && !g->shard->sealed) {
+        group_term_end(g);
+        rebuild_on_election_error(g);
+    }
     if (g->shard->batch.size) group_wake(g); /* the Paxos window has space again */
     group_signal(g, WAIT_APPLY);
 }

@@ -123,6 +123,8 @@ struct group_leadership {
      * confirmed batch. */
     uint64_t read_open, read_confirmed;
     bool has_unconfirmed_reads;
+    /* It could not read the group's records, and leads only until the seal is undone. */
+    bool lacks_records;
     uint64_t exposed;   /* see read_index_expose */
     bool dirty;         /* has a batch of writes that is not yet proposed */
     uint16_t successor; /* replica named by group_hand_over; 0: none */

@@ -71,13 +71,15 @@ void group_term_begin(struct group *g)
     ASSERT(!g->leading);
     g->leadership.ballot = paxos_promised(g->px);
     /* a leader needs the cluster map rows, the prepared transactions and the features' state */
-    if (g->shard->is_receiving || g->rebuild.map_unreadable || !txn_term_begin(g) ||
-        !leader_hooks_term_begin(g)) {
+    bool has_data = !g->shard->is_receiving && !g->rebuild.map_unreadable;
+    g->leadership.lacks_records = !has_data || !txn_term_begin(g) || !leader_hooks_term_begin(g);
+    if (g->leadership.lacks_records) {
         txn_term_end(g);
         replica_reads_invalidate(g);
         leader_hooks_term_end(g);
-        rebuild_on_election_error(g);
-        return;
+        /* A sealed group has no transaction and runs no command. It cannot be repaired until a
+         * leader has confirmed or undone its seal. */
+        if (!has_data || !g->shard->sealed) return rebuild_on_election_error(g);
     }
     g->term++;
     g->leading = true;
