@@ -289,15 +289,17 @@ bool library_describe(struct script_runner *r, struct bytes code, struct buf *fu
 /* Keeping loaded libraries between calls (library_state.c). All but library_state_drop may raise a
  * Lua error. */
 /* Keeps the library that has just been loaded, whose table of functions is on top of the stack. */
-void library_state_keep(struct script_engine *e, lua_State *L, struct library_state *s,
-                        struct bytes code);
+void library_state_keep(struct script_engine *e, lua_State *L, struct library_state *s);
+/* Sets s->is_scratch from the library's source. */
+void library_state_read_code(struct library_state *s, struct bytes code);
 /* Undoes the latest call's changes, and pushes the table of functions. Returns false, and pushes
  * nothing, if the library must be loaded. */
 bool library_state_reuse(struct script_engine *e, lua_State *L, struct library_state *s);
-/* Must precede each call of a library's function, which is on top of the stack. */
+/* Must precede each call of a library's function, which is on top of the stack. Raises an error
+ * if its changes could not be found. */
 void library_state_begin_call(struct script_engine *e, lua_State *L, struct library_state *s);
 /* Raises an error if the call has made a change that the next call would find undone, such as a
- * count. Does nothing for a script, or for a library that is not kept. */
+ * count. Does nothing for a script. */
 void library_state_end_call(struct script_engine *e, lua_State *L);
 /* Must precede each change that a C function makes to a table, which is its first argument. */
 void library_state_note_write(lua_State *L);

@@ -142,9 +142,9 @@ static void load_library(struct script_engine *e, lua_State *L, struct chunk *c)
     e->random = RANDOM_UNSEEDED;
     lua_getfield(L, LUA_REGISTRYINDEX, REGISTRY);
     lua_pushboolean(L, false), lua_setfield(L, LUA_REGISTRYINDEX, REGISTRY);
+    library_state_read_code(&c->library, c->code);
     /* The copies of a larger library's objects could exceed the run's memory limit. */
-    if (e->used + e->limits.memory / 4 * 3 < e->used_max)
-        library_state_keep(e, L, &c->library, c->code);
+    if (e->used + e->limits.memory / 4 * 3 < e->used_max) library_state_keep(e, L, &c->library);
 }
 
 static struct chunk *chunk_of_call(struct script_engine *e, lua_State *L)

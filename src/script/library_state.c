@@ -326,8 +326,24 @@ void library_state_end_call(struct script_engine *e, lua_State *L)
 
 /* ---- calls ---- */
 
-void library_state_keep(struct script_engine *e, lua_State *L, struct library_state *s,
-                        struct bytes code)
+void library_state_read_code(struct library_state *s, struct bytes code)
+{
+    s->is_scratch = false;
+    while (code.size && !s->is_scratch)
+        s->is_scratch = bytes_starts_with(bytes_cut(&code, "\n"), SCRATCH_LINE);
+}
+
+static void refuse_unchecked(lua_State *L, const struct library_state *s)
+{
+    if (s->is_scratch) return;
+    lua_pushliteral(L,
+                    "ERR the function's library has a coroutine or too many values to be checked "
+                    "for changes, which synod would undo; if no call relies on an earlier one, "
+                    "add the line " SCRATCH_LINE " to the library");
+    (void)lua_error(L);
+}
+
+void library_state_keep(struct script_engine *e, lua_State *L, struct library_state *s)
 {
     if (s->reloads && s->unsaved == hash64_keyed(e->call->function, 0) && --s->reloads) return;
     lua_createtable(L, STATE_LATEST, 0);
@@ -336,14 +352,10 @@ void library_state_keep(struct script_engine *e, lua_State *L, struct library_st
     lua_newtable(L), lua_rawseti(L, -2, STATE_REACHES);
     e->unbounded = true;
     *s = (struct library_state){
-        luaL_ref(L, LUA_REGISTRYINDEX),
-        .reloads = s->reloads,
-        .unsaved = s->unsaved,
-        .room = (int64_t)(e->limits.memory / MEMORY_PER_VALUE),
-        .json = e->codec.json,
-        .stride = e->stride,
-        .version = e->version,
-        .is_scratch = memmem(code.data, code.size, SCRATCH_LINE, strlen(SCRATCH_LINE))};
+        luaL_ref(L, LUA_REGISTRYINDEX), .reloads = s->reloads,
+        .unsaved = s->unsaved,          .room = (int64_t)(e->limits.memory / MEMORY_PER_VALUE),
+        .json = e->codec.json,          .stride = e->stride,
+        .version = e->version,          .is_scratch = s->is_scratch};
     e->unbounded = false;
 }
 
@@ -363,7 +375,7 @@ bool library_state_reuse(struct script_engine *e, lua_State *L, struct library_s
 
 void library_state_begin_call(struct script_engine *e, lua_State *L, struct library_state *s)
 {
-    if (s->ref == LUA_NOREF) return;
+    if (s->ref == LUA_NOREF) return refuse_unchecked(L, s);
     luaL_checkstack(L, LUA_MINSTACK, "saving a library");
     int function = lua_gettop(L), reaches = push_field(L, s, STATE_REACHES);
     if (push_entry(L, reaches, function) || push_reach(L, s, function)) {
@@ -374,6 +386,7 @@ void library_state_begin_call(struct script_engine *e, lua_State *L, struct libr
         e->library = s;
     } else {
         give_up(e, s);
+        refuse_unchecked(L, s);
     }
     lua_settop(L, function);
 }

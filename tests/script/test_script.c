@@ -354,11 +354,13 @@ TEST(a_counter_is_found_whatever_the_calls_before_it_have_done)
         VARIABLES "redis.register_function('counts', function() n = n + 1 end) "
                   "redis.register_function('removes', function() local s = t.sub t.sub = nil t.z = "
                   "1 t.z, t.sub = nil, s return 1 end) "
-                  "redis.register_function('resumes', function() return co() end)";
+                  "redis.register_function('resumes', function() return co() end) "
+                  "-- without --synod-scratch-variables";
     struct fixture f;
     fixture_init(&f);
     for (int i = 0; i < 6; i++) {
-        assert_string_equal(call(&f, i < 3 ? "removes" : "resumes", code), "1");
+        if (i < 3) assert_string_equal(call(&f, "removes", code), "1");
+        if (i >= 3) assert_non_null(strstr(call(&f, "resumes", code), "has a coroutine or"));
         assert_non_null(strstr(call(&f, "counts", code), "the variable 'n'"));
     }
     fixture_deinit(&f);

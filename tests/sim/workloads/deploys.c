@@ -34,7 +34,7 @@ static void put_change(struct deploys *w, struct sim_client *c, enum subject sub
                  "#!lua name=deploy\nlocal t, n = {%lld} "
                  "redis.register_function{function_name='version', "
                  "callback=function() local v = t[1] - (n or 0) t[1], n = 0, 1 return v end, "
-                 "flags={'no-writes'}} --synod-scratch-variables",
+                 "flags={'no-writes'}}\n--synod-scratch-variables",
                  version);
         SIM_PUT(c, "FUNCTION", "LOAD", "REPLACE", text);
     } else {
