@@ -35,7 +35,7 @@ export function parseCommands(line) {
     if (!whole) throw new Error("A quoted argument must end with its quote, followed by a space.");
     if (/\s/.test(bare ?? ""))
       throw new Error(`Nothing was run, because ${bare} has an unusual space. Type it again, or quote the argument.`);
-    if (/^[\p{Pi}„`]|\\$/u.test(bare ?? ""))
+    if (/[\p{Pi}\p{Pf}„‚`]|\\$/u.test(bare ?? ""))
       throw new Error(`Nothing was run, because ${bare} looks quoted or escaped. Put straight quotes around the whole argument.`);
     if (/["']/.test(bare?.replace(/"(?:\\.|[^"\\])*"|'[^']*'/g, "") ?? ""))
       throw new Error(`Nothing was run, because ${bare} has an open quote. Put quotes around the whole argument.`);

@@ -199,7 +199,7 @@ const steps = {
       "DEL tmp # but keep important", "DEL tmp && GET important"])
       await enter(line, line), await see(LATEST, "Nothing was run");
     await enter('DEL x:"very important thing"', "has an open quote");
-    await enter("DEL “very important thing”", "straight quotes");
+    await enter("DEL x:“very important thing”", "straight quotes");
     await enter("DEL x\u3000important", "has an unusual space");
     await enter("BEGIN\nSET tmp 2\nROLLBACK", /OK\s+OK\s+OK/);
     await enter("GET tmp\r\nDEL tmp\nGET important", /"1"\s+\(integer\) 1\s+"1"/);
