@@ -79,6 +79,8 @@ void input_trim_variables(const char *names, const char *kept)
 
 bool input_is_variable(struct bytes word)
 {
+    if (bytes_glob(BYTES("[\"']*[\"']"), word, false))
+        word = bytes_of(word.data + 1, word.size - 2);
     if (bytes_glob(BYTES("$[{(]*[})]"), word, false)) return true;
     return bytes_glob(BYTES("$[A-Z_]*"), word, false) &&
            !bytes_glob(BYTES("$*[^A-Z0-9_]*"), word, false);

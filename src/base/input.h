@@ -30,9 +30,9 @@
 /* Applies input_trim in place to each environment variable whose name matches the glob `names`,
  * except the one named `kept`. Call it before the process starts a thread. */
 void input_trim_variables(const char *names, const char *kept);
-/* Returns true for a whole word like $NAME, ${NAME} or $(NAME), which a shell or a container
- * runtime has failed to expand. A generated password may contain a dollar sign, so no other form
- * counts. */
+/* Returns true for a whole word like $NAME, ${NAME} or $(NAME), also in quotes, which a shell or a
+ * container runtime has failed to expand. A generated password may contain a dollar sign, so no
+ * other form counts. */
 [[nodiscard]] bool input_is_variable(struct bytes word);
 
 #endif

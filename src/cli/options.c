@@ -220,6 +220,7 @@ static int path_check(const char *command, const char *label, const char *path)
                     {"*[ \t;,]", "a blank or a separator at its end"},
                     {"*{{*", "a template's variable"},
                     {"%[A-Za-z]", "a specifier, which only systemd expands"},
+                    {"*\\\\", "a backslash at its end"},
                     {"*:", "the scheme of a URL"}};
     char start[PATH_MAX];
     /* Each missing directory is checked, because the name of an existing one is intended. */

@@ -92,14 +92,17 @@ def directives_for_addresses_users_and_files_take_effect(env):
 def a_start_that_would_serve_an_empty_database_or_a_guessable_password_is_refused(env):
     port, data = free_ports(1), f"{env.dir}/data"
     server = [env.synod, "server", "--port", str(port), "--wal-segment-size", "8mb"]
-    for path, cause in ((f"file://{data}", "a URL"), ("%h/synod", "a specifier")):
+    for path, cause in ((f"file://{data}", "a URL"), ("%h/synod", "a specifier"), (data + "\\", "a backslash")):
         refused([*server, "--data", path], cause, status=2)
-    refused([*server, "--config", write(f"{env.dir}/synod.conf", f"data {data} (SSD)\n")], "a blank", status=2)
-    refused(["env", "SYNOD_REQUIREPASS=$(PASSWORD)", *server, "--data", data], "another variable", status=2)
-    conf = write(f"{env.dir}/redis.conf", f"dir {env.dir}\ncluster-enabled yes\n")
+    for line in f"data {data} (SSD)", f"dir {data} -- SSD", f"backup-target {data} (NAS)":
+        refused([*server, "--config", write(f"{env.dir}/synod.conf", line)], "a blank", status=2)
+    refused(["env", 'SYNOD_REQUIREPASS="${PASSWORD}"', *server, "--data", data], "unexpanded variable", status=2)
+    refused([*server, "--data", data, "--requirepass", "$(PASSWORD)"], "unexpanded variable", status=2)
+    refused([*server, "--data", data, "--cluster-enabled", "yes", "--cluster-node-timeout", "5000"], "--seeds")
+    conf = write(f"{env.dir}/redis.conf", f"dir {env.dir}\nbind 127.0.0.1\ncluster-enabled yes\n")
     refused([*server[:2], conf, *server[2:]], "--seeds")
-    _, k = start(env, port, conf, "--cluster-enabled", "yes")
-    expect(k.do("SET", "k", "v") == b"OK")
+    start(env, port, conf, "--seeds", f"127.0.0.1:{port + 10000}")
+    until(30, "the node serves", lambda: Conn(("127.0.0.1", port)).do("SET", "k", "v") == b"OK")
 
 
 @scenario(backends=("epoll",))

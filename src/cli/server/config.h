@@ -29,8 +29,9 @@ extern const char *const server_certs_choices[]; /* Indexed by enum host_certs; 
 /* The options that come from Redis's directives (redis_conf.h). A string is NULL if not given. */
 struct redis_options {
     const char *dir;
-    bool replaces_redis;    /* The data directory was derived from `dir`. */
-    bool is_cluster_member; /* A redis.conf has `cluster-enabled yes`. */
+    bool replaces_redis; /* The data directory was derived from `dir`. */
+    bool is_cluster_enabled,
+        has_cluster_options; /* Both are set for a member of a Redis Cluster. */
     /* The names of the files in `dir` that would hold a Redis server's data. */
     const char *dump_name, *aof_name, *aof_dir_name;
     const char *log_file, *pid_file, *socket, *socket_group;

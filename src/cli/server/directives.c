@@ -141,6 +141,13 @@ static int include(struct reading *r, const struct directive *d)
 }
 
 /* Completes the directive with its name and arguments, frees the arguments, and applies it. */
+/* A shell reads the first value. In the second, $ is a class of events. */
+static bool uses_dollar_signs(struct bytes name)
+{
+    return bytes_equal_nocase(name, "encryption-key-command") ||
+           bytes_equal_nocase(name, "notify-keyspace-events");
+}
+
 static int deliver(struct reading *r, struct directive d, struct bytes name, struct arguments *a)
 {
     char *lower = options_text_keep(r->reader->text, name);
@@ -150,6 +157,12 @@ static int deliver(struct reading *r, struct directive d, struct bytes name, str
     d.count = a->count;
     d.ambiguous = a->count > 1 && a->blanks;
     buf_deinit(&a->joined);
+    if (!directive_is_in_file(&d) && d.value && !uses_dollar_signs(name) &&
+        input_is_variable(bytes_str(d.value)))
+        return cli_usage(r->command,
+                         "%s is an unexpanded variable; give its value, or put it in double "
+                         "quotes in a config file if it is meant literally",
+                         d.label);
     if (strcmp(d.name, "include") == 0) return include(r, &d);
     if (strcmp(d.name, "dir") == 0 && d.value && *d.value) r->dir = d.value;
     if (strcmp(d.name, "config") != 0) return r->reader->apply(r->reader->ctx, &d);
@@ -159,12 +172,14 @@ static int deliver(struct reading *r, struct directive d, struct bytes name, str
     return read_file(r, DIRECTIVE_SYNOD_FILE, d.value);
 }
 
-/* A node would create such a directory, and serve an empty database from it. */
-static bool may_have_trailing_text(struct bytes path)
+/* A node would create such a directory, and serve an empty database or back up into it. */
+static bool may_have_trailing_text(const struct reading *r, struct bytes name, struct bytes value)
 {
-    char name[PATH_MAX];
-    snprintf(name, sizeof name, "%.*s", (int)path.size, path.data);
-    return !strchr("\"'", *name) && strpbrk(name, BLANKS) && access(name, F_OK) != 0;
+    char path[PATH_MAX];
+    const struct option *o = option_find(r->reader->options->table, name);
+    snprintf(path, sizeof path, "%.*s", (int)value.size, value.data);
+    return o && o->value && (strcmp(o->value, "DIR") == 0 || strcmp(o->value, "TARGET") == 0) &&
+           !strchr("\"'", *path) && strpbrk(path, BLANKS) && access(path, F_OK) != 0;
 }
 
 static int read_line(struct reading *r, enum directive_source source, const char *path, int number,
@@ -186,11 +201,10 @@ static int read_line(struct reading *r, enum directive_source source, const char
     snprintf(label, sizeof label, "%s:%d: %.*s", path, number, (int)name.size, line);
     const char *wrong = source == DIRECTIVE_REDIS_FILE ? ambiguity_in_redis_file(value)
                                                        : ambiguity_in_synod_file(value);
-    if (!wrong && bytes_equal_nocase(name, "data") && may_have_trailing_text(value))
+    if (!wrong && may_have_trailing_text(r, name, value))
         wrong = "has a blank, so other text may follow the path; remove that, or put the path in "
                 "double quotes";
-    if (bytes_equal_nocase(name, "encryption-key-command")) wrong = NULL; /* a shell reads it */
-    if (bytes_equal_nocase(name, "notify-keyspace-events")) wrong = NULL; /* $ is a class */
+    if (uses_dollar_signs(name)) wrong = NULL;
     if (source == DIRECTIVE_SYNOD_FILE)
         split_synod(value, &a);
     else if (!wrong)
@@ -254,9 +268,6 @@ static int read_variable(struct reading *r, const char *entry)
     strcpy(name, label + strlen(VARIABLE_PREFIX));
     for (char *c = name; (c = strchr(c, '_'));) *c = '-';
     if (strcmp(name, "SERVER-USER") == 0) strcpy(name, "user");
-    if (input_is_variable(bytes_str(value + 1)) && !strstr(label, "_COMMAND"))
-        return cli_usage(r->command, "%s holds the name of another variable; give its value",
-                         label);
     arguments_add(&a, bytes_str(value + 1));
     return deliver(r, (struct directive){DIRECTIVE_ENVIRONMENT, .label = label}, bytes_str(name),
                    &a);

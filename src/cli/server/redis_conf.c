@@ -405,8 +405,10 @@ int redis_conf_apply(void *redis_conf, const struct directive *d)
     if (is(d, "user") && (d->source == DIRECTIVE_REDIS_FILE || (d->value && strchr(d->value, ' '))))
         return add_user(r, d);
     if (is(d, "acl-users")) return add_user_lines(r, d);
-    if (is(d, "cluster-enabled"))
-        r->o->redis.is_cluster_member = d->source == DIRECTIVE_REDIS_FILE && has_value(d, "yes");
+    if (is(d, "cluster-enabled")) r->o->redis.is_cluster_enabled = has_value(d, "yes");
+    if (is(d, "cluster-enabled") ? d->source == DIRECTIVE_REDIS_FILE
+                                 : is(d, "cluster-config-file") || is(d, "cluster-node-timeout"))
+        r->o->redis.has_cluster_options = true;
     if (is(d, "log-format") && (has_value(d, "legacy") || has_value(d, "logfmt")))
         return ignore(r, d);
     if (is(d, "availability-zone"))

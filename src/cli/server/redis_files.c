@@ -54,10 +54,10 @@ static int check_redis_data(const struct server_options *o, log_line_fn *log)
 {
     char path[PATH_MAX], identity[PATH_MAX], line[LINE_SIZE];
     bool may_found = !o->never_bootstrap && !exists(o->data_dir, "identity", identity);
-    if (may_found && o->redis.is_cluster_member && !o->seed_count)
-        return cli_fail("the file is that of a Redis Cluster member, but without --seeds each "
+    if (may_found && o->redis.is_cluster_enabled && o->redis.has_cluster_options && !o->seed_count)
+        return cli_fail("the options are those of a Redis Cluster member, but without --seeds each "
                         "member would serve a separate database; give all nodes the same --seeds, "
-                        "or add --cluster-enabled yes if this is the only one");
+                        "or only its own peer address to a single node");
     if (!find_redis_data(o, path)) return EXIT_DONE;
     if (o->redis.replaces_redis && may_found)
         return cli_fail("%s holds Redis data, which synod does not load at startup, so this node "

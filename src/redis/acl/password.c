@@ -20,9 +20,8 @@ bool password_is_placeholder(struct bytes rule)
 {
     if (!bytes_starts_with(rule, ">")) return false;
     struct bytes password = bytes_of(rule.data + 1, rule.size - 1);
-    if (bytes_glob(BYTES("[\"']*[\"']"), password, false))
-        password = bytes_of(password.data + 1, password.size - 2);
-    return !password.size || input_is_variable(password);
+    return !password.size || bytes_glob(BYTES("[\"'][\"']"), password, false) ||
+           input_is_variable(password);
 }
 
 void password_hash_rule(struct bytes rule, struct buf *out)
