@@ -296,8 +296,10 @@ void library_state_read_code(struct library_state *s, struct bytes code);
  * nothing, if the library must be loaded. */
 bool library_state_reuse(struct script_engine *e, lua_State *L, struct library_state *s);
 /* Must precede each call of a library's function, which is on top of the stack. Raises an error
- * if its changes could not be found. */
-void library_state_begin_call(struct script_engine *e, lua_State *L, struct library_state *s);
+ * if its changes could not be found. Returns false if other functions have used up the room for
+ * copies; the library must then be loaded again. */
+[[nodiscard]] bool library_state_begin_call(struct script_engine *e, lua_State *L,
+                                            struct library_state *s);
 /* Raises an error if the call has made a change that the next call would find undone, such as a
  * count. Does nothing for a script. */
 void library_state_end_call(struct script_engine *e, lua_State *L);

@@ -165,6 +165,7 @@ void library_push(struct script_engine *e, lua_State *L)
 {
     const struct script_call *call = e->call;
     struct chunk *c = chunk_of_call(e, L);
+    int top = lua_gettop(L);
     sandbox_begin(e, L, NULL, NULL);
     if (!library_state_reuse(e, L, &c->library)) load_library(e, L, c);
     lua_pushlstring(L, (const char *)call->function.data, call->function.size);
@@ -182,7 +183,9 @@ void library_push(struct script_engine *e, lua_State *L)
     lua_rawgeti(L, -1, 1);
     lua_replace(L, -3);
     lua_pop(L, 1);
-    library_state_begin_call(e, L, &c->library);
+    if (library_state_begin_call(e, L, &c->library)) return;
+    lua_settop(L, top);
+    library_push(e, L);
 }
 
 /* ---- FUNCTION LOAD ---- */

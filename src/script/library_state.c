@@ -326,6 +326,11 @@ void library_state_end_call(struct script_engine *e, lua_State *L)
 
 /* ---- calls ---- */
 
+static int64_t room_of(const struct script_engine *e)
+{
+    return (int64_t)(e->limits.memory / MEMORY_PER_VALUE);
+}
+
 void library_state_read_code(struct library_state *s, struct bytes code)
 {
     s->is_scratch = false;
@@ -351,11 +356,10 @@ void library_state_keep(struct script_engine *e, lua_State *L, struct library_st
     lua_newtable(L), lua_rawseti(L, -2, STATE_COPIES);
     lua_newtable(L), lua_rawseti(L, -2, STATE_REACHES);
     e->unbounded = true;
-    *s = (struct library_state){
-        luaL_ref(L, LUA_REGISTRYINDEX), .reloads = s->reloads,
-        .unsaved = s->unsaved,          .room = (int64_t)(e->limits.memory / MEMORY_PER_VALUE),
-        .json = e->codec.json,          .stride = e->stride,
-        .version = e->version,          .is_scratch = s->is_scratch};
+    *s = (struct library_state){luaL_ref(L, LUA_REGISTRYINDEX), .reloads = s->reloads,
+                                .unsaved = s->unsaved,          .room = room_of(e),
+                                .json = e->codec.json,          .stride = e->stride,
+                                .version = e->version,          .is_scratch = s->is_scratch};
     e->unbounded = false;
 }
 
@@ -373,22 +377,27 @@ bool library_state_reuse(struct script_engine *e, lua_State *L, struct library_s
     return true;
 }
 
-void library_state_begin_call(struct script_engine *e, lua_State *L, struct library_state *s)
+bool library_state_begin_call(struct script_engine *e, lua_State *L, struct library_state *s)
 {
-    if (s->ref == LUA_NOREF) return refuse_unchecked(L, s);
+    if (s->ref == LUA_NOREF) return refuse_unchecked(L, s), true;
     luaL_checkstack(L, LUA_MINSTACK, "saving a library");
     int function = lua_gettop(L), reaches = push_field(L, s, STATE_REACHES);
+    bool shares_room = s->room < room_of(e);
     if (push_entry(L, reaches, function) || push_reach(L, s, function)) {
         set_entry(L, reaches, function);
         s->changed = list_writes(L, -1);
         lua_rawgeti(L, LUA_REGISTRYINDEX, s->ref);
         lua_insert(L, -2), lua_rawseti(L, -2, STATE_LATEST);
         e->library = s;
+    } else if (shares_room && !s->is_scratch) {
+        library_state_drop(e, s);
+        return false;
     } else {
         give_up(e, s);
         refuse_unchecked(L, s);
     }
     lua_settop(L, function);
+    return true;
 }
 
 void library_state_note_write(lua_State *L)

@@ -386,6 +386,20 @@ TEST(a_call_pays_neither_for_other_functions_nor_for_tables_that_it_only_reads)
     fixture_deinit(&f);
 }
 
+TEST(functions_whose_tables_fit_only_one_at_a_time_are_all_checked)
+{
+    static const char code[] =
+        "#!lua name=l\nfor _, name in ipairs{'f', 'g', 'h'} do local t = {} "
+        "for i = 1, 8000 do t[i] = {n = i} end "
+        "redis.register_function(name, function() if name == 'h' then t[1].n = 0 end "
+        "return t[7].n end) end";
+    struct fixture f;
+    fixture_init(&f);
+    for (int i = 0; i < 6; i++) assert_string_equal(call(&f, i % 2 ? "f" : "g", code), "7");
+    assert_non_null(strstr(call(&f, "h", code), "the field 'n'"));
+    fixture_deinit(&f);
+}
+
 TEST(loaded_libraries_keep_a_bounded_amount_of_memory)
 {
     struct fixture f;
