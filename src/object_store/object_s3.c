@@ -52,6 +52,7 @@ struct s3_store {
     _Atomic uint64_t reported_at;
     atomic_bool has_replied, has_given_up;
     atomic_bool honours_if_absent;
+    atomic_bool has_mark; /* HIDDEN_VERSIONS_MARK exists */
 };
 
 /* One request with its reply. */
@@ -314,15 +315,41 @@ static enum object_status remove_versions(struct s3_store *s, const char *name,
     return OBJECT_EXISTS;
 }
 
+/* The mark tells other processes that a delete has left versions, which no listing shows them. */
+#define HIDDEN_VERSIONS_MARK ".synod-hidden-versions"
+
+static enum object_status read_mark(struct s3_store *s, struct object_error *error)
+{
+    SCOPED_BUF text = {};
+    if (s->store.versions == OBJECT_VERSIONS_KEPT) return OBJECT_DONE;
+    enum object_status result =
+        s3_get(&s->store, HIDDEN_VERSIONS_MARK, SMALL_REPLY_BYTES_MAX, &text, error);
+    if (result != OBJECT_DONE) return result == OBJECT_NOT_FOUND ? OBJECT_DONE : result;
+    s->has_mark = true;
+    note_versions(s, OBJECT_VERSIONS_KEPT);
+    return OBJECT_DONE;
+}
+
+static enum object_status write_mark(struct s3_store *s, struct object_error *error)
+{
+    if (s->store.versions != OBJECT_VERSIONS_KEPT || s->has_mark) return OBJECT_DONE;
+    enum object_status result = put_once(s, HIDDEN_VERSIONS_MARK, BYTES("synod\n"), false, error);
+    if (result == OBJECT_DONE) s->has_mark = true;
+    return result;
+}
+
 static enum object_status s3_remove(struct object_store *store, const char *name,
                                     struct object_error *error)
 {
     struct s3_store *s = (struct s3_store *)store;
-    if (store->versions == OBJECT_VERSIONS_NONE) return send_delete(s, name, NULL, error);
-    enum object_status result = remove_versions(s, name, error);
-    if (result != OBJECT_EXISTS) return result;
-    note_versions(s, OBJECT_VERSIONS_KEPT);
-    return send_delete(s, name, NULL, error);
+    bool has_versions = store->versions != OBJECT_VERSIONS_NONE;
+    enum object_status result = has_versions ? read_mark(s, error) : OBJECT_DONE;
+    if (result == OBJECT_DONE)
+        result = has_versions ? remove_versions(s, name, error) : send_delete(s, name, NULL, error);
+    bool must_hide = result == OBJECT_EXISTS;
+    if (must_hide) note_versions(s, OBJECT_VERSIONS_KEPT);
+    if (must_hide || result == OBJECT_DONE) result = write_mark(s, error);
+    return must_hide && result == OBJECT_DONE ? send_delete(s, name, NULL, error) : result;
 }
 
 /* ---- listing ---- */

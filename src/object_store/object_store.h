@@ -92,7 +92,7 @@ enum object_versions : uint8_t {
     OBJECT_VERSIONS_NONE,
     OBJECT_VERSIONS_SEEN,
     OBJECT_VERSIONS_DELETED, /* Every delete so far has removed the object's versions. */
-    OBJECT_VERSIONS_KEPT,    /* At least one delete has only hidden them. */
+    OBJECT_VERSIONS_KEPT,    /* A delete of any process has only hidden them. */
 };
 [[nodiscard]] enum object_versions object_store_versions(const struct object_store *store);
 

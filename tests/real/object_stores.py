@@ -201,13 +201,16 @@ def a_delete_removes_each_version_and_only_hides_the_object_if_that_is_denied(en
     def version(name):
         return answer(206, "x", f'ETag: "1"\r\nx-amz-version-id: {name}\r\n')
     written = answer(200, "", 'ETag: "1"\r\nx-amz-version-id: b\r\n')
-    for replies, queries in (([version("b+/"), answer(204), version("a"), answer(204), s3_error(404, "NoSuchKey")], ["versionId=b%2B%2F", "versionId=a"]),
-                             ([version("b"), s3_error(403, "AccessDenied"), answer(204)], ["versionId=b", ""])):
+    missing = s3_error(404, "NoSuchKey")  # at first for the mark of hidden versions
+    for replies, queries in (([missing, version("b+/"), answer(204), version("a"), answer(204), missing], ["versionId=b%2B%2F", "versionId=a"]),
+                             ([missing, version("b"), s3_error(403, "AccessDenied"), written, answer(204)], ["versionId=b", ""])):
         server = ScriptedServer(env, written, *replies)
         store = server.store()
         store.expect("put a/1 x", "done")
         store.expect("delete a/1", "done")
         expect((sent := [r.path.partition("?")[2] for r in server.requests if r.command == "DELETE"]) == queries, sent)
+        marks = [r.command for r in server.requests if r.path.endswith("/.synod-hidden-versions")]
+        expect(marks == (["GET", "PUT"] if "" in queries else ["GET"]), marks)
 
 
 @scenario(needs_server=False)
