@@ -221,6 +221,7 @@ static int path_check(const char *command, const char *label, const char *path)
                     {"*{{*", "a template's variable"},
                     {"%[A-Za-z]", "a specifier, which only systemd expands"},
                     {"*\\\\", "a backslash at its end"},
+                    {"\\\\*", "a backslash at its start, as in the name of a Windows share"},
                     {"*:", "the scheme of a URL"}};
     char start[PATH_MAX];
     /* Each missing directory is checked, because the name of an existing one is intended. */

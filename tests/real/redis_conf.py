@@ -99,6 +99,8 @@ def a_start_that_would_serve_an_empty_database_or_a_guessable_password_is_refuse
     refused(["env", 'SYNOD_REQUIREPASS="${PASSWORD}"', *server, "--data", data], "unexpanded variable", status=2)
     refused([*server, "--data", data, "--requirepass", "$(PASSWORD)"], "unexpanded variable", status=2)
     refused([*server, "--data", data, "--cluster-enabled", "yes", "--cluster-node-timeout", "5000"], "--seeds")
+    for command in "server", "check":
+        refused([env.synod, command, "--dir", f"{env.dir}/unmounted"], "does not exist")
     conf = write(f"{env.dir}/redis.conf", f"dir {env.dir}\nbind 127.0.0.1\ncluster-enabled yes\n")
     refused([*server[:2], conf, *server[2:]], "--seeds")
     start(env, port, conf, "--seeds", f"127.0.0.1:{port + 10000}")

@@ -35,8 +35,8 @@ export function parseCommands(line) {
     if (!whole) throw new Error("A quoted argument must end with its quote, followed by a space.");
     if (/\s/.test(bare ?? ""))
       throw new Error(`Nothing was run, because ${bare} has an unusual space. Type it again, or quote the argument.`);
-    if (/[\p{Pi}\p{Pf}„‚`]|\\$/u.test(bare ?? ""))
-      throw new Error(`Nothing was run, because ${bare} looks quoted or escaped. Put straight quotes around the whole argument.`);
+    if (/[\p{Pi}\p{Pf}„‚`＂＇；]|\\$/u.test(bare ?? ""))
+      throw new Error(`Nothing was run, because ${bare} has a quote, an escape or a separator of another kind. Put straight quotes around the whole argument.`);
     if (/["']/.test(bare?.replace(/"(?:\\.|[^"\\])*"|'[^']*'/g, "") ?? ""))
       throw new Error(`Nothing was run, because ${bare} has an open quote. Put quotes around the whole argument.`);
     if (bare?.length > 1 && bare.includes(";"))

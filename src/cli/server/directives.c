@@ -140,7 +140,6 @@ static int include(struct reading *r, const struct directive *d)
     return status;
 }
 
-/* Completes the directive with its name and arguments, frees the arguments, and applies it. */
 /* A shell reads the first value. In the second, $ is a class of events. */
 static bool uses_dollar_signs(struct bytes name)
 {
@@ -148,6 +147,7 @@ static bool uses_dollar_signs(struct bytes name)
            bytes_equal_nocase(name, "notify-keyspace-events");
 }
 
+/* Completes the directive with its name and arguments, frees the arguments, and applies it. */
 static int deliver(struct reading *r, struct directive d, struct bytes name, struct arguments *a)
 {
     char *lower = options_text_keep(r->reader->text, name);

@@ -72,9 +72,18 @@ static int check_redis_data(const struct server_options *o, log_line_fn *log)
     return EXIT_DONE;
 }
 
+int redis_files_check_dir(const struct server_options *o)
+{
+    if (!o->redis.replaces_redis || access(o->redis.dir, F_OK) == 0) return EXIT_DONE;
+    return cli_fail("dir '%s' does not exist; mount its volume, correct the path, or create it for "
+                    "a new database",
+                    o->redis.dir);
+}
+
 int redis_files_open(const struct server_options *o, log_line_fn *log)
 {
     const struct redis_options *r = &o->redis;
+    if (redis_files_check_dir(o) != EXIT_DONE) return EXIT_FAILED;
     bool redirected = r->log_file && redirect_log(r->log_file, log);
     char *lines = r->warning ? mem_strdup(r->warning) : NULL;
     for (char *rest = lines, *line; (line = strsep(&rest, "\n"));) {

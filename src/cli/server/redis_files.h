@@ -10,6 +10,8 @@
  * would serve an empty database in the place of that data. Call it before the data directory is
  * created. */
 int redis_files_open(const struct server_options *o, log_line_fn *log);
+/* Refuses a missing `dir`, as Redis does, because its volume may not be mounted. */
+[[nodiscard]] int redis_files_check_dir(const struct server_options *o);
 /* Sets the Unix socket's permissions and writes the pid file. Call it once the node listens.
  * Returns EXIT_DONE, or EXIT_FAILED after printing an error. */
 int redis_files_publish(const struct server_options *o, log_line_fn *log);

@@ -3,6 +3,7 @@
 #include "base/array.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "cli/server/redis_files.h"
 #include "cli/server/addresses.h"
 #include "cli/server/security.h"
 #include "crypto/keyring.h"
@@ -38,7 +39,8 @@ static int check_master_keys(const struct server_options *o)
 
 int start_check_files(const struct server_options *o, bool runs_commands)
 {
-    int status = security_check(o);
+    int status = redis_files_check_dir(o);
+    if (status == EXIT_DONE) status = security_check(o);
     return status != EXIT_DONE || (o->keys.command && !runs_commands) ? status
                                                                       : check_master_keys(o);
 }
