@@ -739,7 +739,8 @@ static int replace_directory(struct recover *r)
 static void print_next_steps(const struct recover *r)
 {
     if (!restore_dir_has_data(r->node.data_dir))
-        return (void)puts("This node is empty. At its next start, it joins through its seeds.");
+        return (void)puts(
+            "This node is empty. At its next start, it needs seeds, and joins through them.");
     if (r->apart)
         return (void)puts(
             "The directory is now a separate database. Start it at an unused address, "

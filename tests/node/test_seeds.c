@@ -108,6 +108,20 @@ TEST(no_cluster_forms_until_every_initial_seed_answers)
     cluster_deinit(&d.c);
 }
 
+TEST(a_node_without_seeds_founds_no_cluster_beside_data_that_was_set_aside)
+{
+    struct cluster c;
+    cluster_prepare(&c, 1, 1, 1);
+    c.member[0].config.seeds.list = nullptr;
+    c.member[0].config.has_set_aside = true;
+    for (int i = 0; i < 2; i++) cluster_expect_refusal(&c, 0, "only data that was set aside");
+    c.member[0].config.has_set_aside = false;
+    cluster_start(&c, 0);
+    cluster_settle(&c);
+    client_check(client_open(&c, 0), "SET k v", "+OK\r\n");
+    cluster_deinit(&c);
+}
+
 TEST(each_lost_disk_is_replaced_and_the_old_node_removed)
 {
     for (int witness = 0; witness < 2; witness++) {

@@ -172,6 +172,13 @@ static bool identity_create(struct node *n, char *error, size_t error_size)
     if (restored_recovered_groups(n)) return identity_create_single(n, error, error_size);
     n->identity.witness = c->witness;
     if (c->seeds.list) return true;
+    if (c->has_set_aside && !n->identity.restored) {
+        snprintf(error, error_size,
+                 "the data directory has only data that was set aside, so this node would serve a "
+                 "new, empty database; give --seeds with the other nodes of its cluster, or move "
+                 "the folders aside-* elsewhere to start over");
+        return false;
+    }
     if (!identity_create_single(n, error, error_size)) return false;
     node_log(n, LOG_LEVEL_INFO,
              "bootstrapping a new cluster of one node, because the data directory is %s and "
