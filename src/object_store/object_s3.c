@@ -459,7 +459,8 @@ static enum object_status s3_list(struct object_store *store, const struct objec
                                  "is an S3 server",
                                  s->host);
     }
-    return result;
+    /* Another process may have hidden the objects that the listing lacks. */
+    return result == OBJECT_DONE && store->versions ? read_mark(s, error) : result;
 }
 
 /* ---- configuration ---- */

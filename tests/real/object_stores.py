@@ -211,6 +211,11 @@ def a_delete_removes_each_version_and_only_hides_the_object_if_that_is_denied(en
         expect((sent := [r.path.partition("?")[2] for r in server.requests if r.command == "DELETE"]) == queries, sent)
         marks = [r.command for r in server.requests if r.path.endswith("/.synod-hidden-versions")]
         expect(marks == (["GET", "PUT"] if "" in queries else ["GET"]), marks)
+    server = ScriptedServer(env, written, page([]), stored("synod"))
+    store = server.store()
+    store.expect("put a/1 x", "done")
+    store.send("list a/")
+    expect(store.reply().startswith("done") and server.requests[-1].path.endswith("/.synod-hidden-versions"), "a listing reads the mark")
 
 
 @scenario(needs_server=False)
