@@ -334,8 +334,10 @@ static int64_t room_of(const struct script_engine *e)
 void library_state_read_code(struct library_state *s, struct bytes code)
 {
     s->is_scratch = false;
-    while (code.size && !s->is_scratch)
-        s->is_scratch = bytes_starts_with(bytes_cut(&code, "\n"), SCRATCH_LINE);
+    while (code.size && !s->is_scratch) {
+        struct bytes line = bytes_cut(&code, "\n");
+        s->is_scratch = bytes_equal(bytes_cut(&line, " \t\r"), BYTES(SCRATCH_LINE));
+    }
 }
 
 static void refuse_unchecked(lua_State *L, const struct library_state *s)
