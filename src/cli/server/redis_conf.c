@@ -377,8 +377,8 @@ static int apply_option(struct redis_conf *r, const struct directive *d, const s
             has_value(d, "") ? "requirepass is empty, so it sets no password; if it comes from a "
                                "variable, check that the variable is set"
                              : "");
-    if (o->kind == OPTION_TEXT && has_value(d, "") &&
-        (redis || o->may_be_empty || redis_allows_empty(d)) && !is(d, "zone") && !is(d, "bind")) {
+    if (o->kind == OPTION_TEXT && has_value(d, "") && (o->may_be_empty || redis_allows_empty(d)) &&
+        !is(d, "zone") && !is(d, "bind")) {
         *(const char **)o->target = NULL;
         return EXIT_DONE;
     }
