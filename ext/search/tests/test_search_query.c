@@ -465,16 +465,29 @@ TEST(a_total_from_the_postings_leaves_out_expired_keys)
     pair_close(p);
 }
 
+/* A search of several groups aborts the reader instead. */
 TEST(a_hit_has_the_field_that_a_lock_keeps_visible)
 {
     struct pair *p = pair_open();
     add_trees(p);
     EXPECT("HPEXPIRE b 100 FIELDS 1 t", "1");
-    for (int i = 0; i < LAYOUTS; i++)
-        client_check(client_open(&p->cluster[i], 0), "BEGIN\r\nHGET b t", "+OK\r\n$1\r\ny\r\n");
+    struct client *reader[LAYOUTS];
+    for (int i = 0; i < LAYOUTS; i++) {
+        reader[i] = client_open(&p->cluster[i], 0);
+        client_check(reader[i], "BEGIN\r\nHGET b t", "+OK\r\n$1\r\ny\r\n");
+    }
     pass_time(p, 200);
-    EXPECT("FT.SEARCH ix @t:{y} RETURN 1 t", "1 b t y");
-    EXPECT("FT.AGGREGATE ix @t:{y} APPLY upper(@t) AS u", "1 t y u Y");
+    const char *cases[][1 + LAYOUTS] = {
+        {"FT.SEARCH ix @t:{y} RETURN 1 t", "1 b t y", "0"},
+        {"FT.AGGREGATE ix @t:{y} APPLY upper(@t) AS u", "1 t y u Y", "0"}};
+    for (int i = 0; i < LAYOUTS; i++) {
+        for (size_t k = 0; k < sizeof cases / sizeof *cases; k++) {
+            client_sendf(p->client[i], "%s", cases[k][0]);
+            flatten(client_reply(p->client[i], &p->reply), &p->text[i]);
+            assert_string_equal((char *)p->text[i].data, cases[k][1 + i]);
+        }
+        client_check(reader[i], "COMMIT", i ? "-TXNABORT " : "+OK\r\n");
+    }
     pair_close(p);
 }
 
