@@ -122,6 +122,21 @@ TEST(a_node_without_seeds_founds_no_cluster_beside_data_that_was_set_aside)
     cluster_deinit(&c);
 }
 
+TEST(seeds_found_no_cluster_while_one_has_only_data_that_was_set_aside)
+{
+    for (uint32_t i = 0; i < 3; i++) {
+        struct deployment d;
+        deployment_init(&d, 3);
+        d.c.member[i].config.has_set_aside = true;
+        run(&d, 8000);
+        assert_int_equal(d.cluster, 0);
+        crash(&d, i);
+        d.c.member[i].config.has_set_aside = false;
+        await_whole(&d);
+        cluster_deinit(&d.c);
+    }
+}
+
 TEST(each_lost_disk_is_replaced_and_the_old_node_removed)
 {
     for (int witness = 0; witness < 2; witness++) {

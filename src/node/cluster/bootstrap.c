@@ -175,8 +175,9 @@ static bool identity_create(struct node *n, char *error, size_t error_size)
     if (c->has_set_aside && !n->identity.restored) {
         snprintf(error, error_size,
                  "the data directory has only data that was set aside, so this node would serve a "
-                 "new, empty database; give --seeds with the other nodes of its cluster, or move "
-                 "the folders aside-* elsewhere to start over");
+                 "new, empty database; give --seeds with the other nodes of its cluster, run "
+                 "`synod recover` if it is the only copy, or move the folders aside-* elsewhere to "
+                 "start over");
         return false;
     }
     if (!identity_create_single(n, error, error_size)) return false;

@@ -72,8 +72,8 @@ static bool knows_of_cluster(const struct node *n)
 static bool misses_its_data(const struct node *n)
 {
     const struct seeds *s = n->cluster.seeds;
-    if (!s || !n->config.seeds.former_cluster || n->identity.restored || n->identity.witness)
-        return false;
+    bool had_data = n->config.seeds.former_cluster || n->config.has_set_aside;
+    if (!s || !had_data || n->identity.restored || n->identity.witness) return false;
     for (uint32_t i = 0; i < s->initial_count; i++)
         if (is_self(&s->probe[i])) return true;
     return false;
@@ -325,6 +325,11 @@ static bool must_wait(const struct seeds *s, char *why, size_t size)
     const struct probe *p = find_obstacle(s), *misplaced = find_misplaced(s);
     if (n->identity.node || knows_of_cluster(n))
         snprintf(why, size, "this node knows of a cluster, but no seed answers as its member");
+    else if (misses_its_data(n) && !n->config.seeds.former_cluster)
+        snprintf(why, size,
+                 "this node has only data that was set aside, and no seed answers as a member; "
+                 "start the other nodes, or run `synod recover` if it is the only copy; to start a "
+                 "new, empty cluster, move the folders aside-* elsewhere, and restart");
     else if (misses_its_data(n))
         snprintf(why, size,
                  "this host belongs to cluster %016llx, but its data directory is empty, and no "
