@@ -460,7 +460,8 @@ static enum object_status s3_list(struct object_store *store, const struct objec
                                  s->host);
     }
     /* Another process may have hidden the objects that the listing lacks. */
-    return result == OBJECT_DONE && store->versions ? read_mark(s, error) : result;
+    bool checks = store->versions || listing->checks_versions;
+    return result == OBJECT_DONE && checks ? read_mark(s, error) : result;
 }
 
 /* ---- configuration ---- */

@@ -61,6 +61,8 @@ struct object_listing {
     /* `prefix` is the whole name of an object, and no other name begins with it. A directory can
      * then answer without being read. */
     bool is_one;
+    /* The caller relies on `versions` to tell whether the objects that are not listed are gone. */
+    bool checks_versions;
 };
 
 struct object_store;

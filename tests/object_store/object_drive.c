@@ -2,9 +2,9 @@
  *
  * Usage: object_drive TARGET RETRY_MS STALL_TIMEOUT_S
  *
- * Each line of standard input is "put NAME TEXT", "create NAME TEXT", "get NAME", "delete NAME" or
- * "list PREFIX". Each line of output is the status, followed by the data or the error. SIGUSR1
- * cancels the store. */
+ * Each line of standard input is "put NAME TEXT", "create NAME TEXT", "get NAME", "delete NAME",
+ * "list PREFIX" or "sweep PREFIX", which also reports hidden versions. Each line of output is the
+ * status, followed by the data or the error. SIGUSR1 cancels the store. */
 #include "object_store/target.h"
 
 #include <signal.h>
@@ -34,7 +34,12 @@ static enum object_status call(const char *line, struct buf *out, struct object_
         return object_store_put_if_absent(store, name, bytes_str(text), error);
     if (strcmp(verb, "get") == 0) return object_store_get(store, name, 1 << 20, out, error);
     if (strcmp(verb, "delete") == 0) return object_store_delete(store, name, error);
-    return object_store_list(store, &(struct object_listing){name, NULL, note_entry, out}, error);
+    struct object_listing listing = {name, NULL, note_entry, out,
+                                     .checks_versions = strcmp(verb, "sweep") == 0};
+    enum object_status status = object_store_list(store, &listing, error);
+    if (listing.checks_versions && object_store_versions(store) == OBJECT_VERSIONS_KEPT)
+        buf_printf(out, "kept");
+    return status;
 }
 
 int main(int argc, char **argv)

@@ -216,6 +216,8 @@ def a_delete_removes_each_version_and_only_hides_the_object_if_that_is_denied(en
     store.expect("put a/1 x", "done")
     store.send("list a/")
     expect(store.reply().startswith("done") and server.requests[-1].path.endswith("/.synod-hidden-versions"), "a listing reads the mark")
+    for mark, reply in ((stored("synod"), "done kept"), (missing, "done")):  # a new process has seen no version
+        ScriptedServer(env, page([]), mark).store().expect("sweep a/", reply)
 
 
 @scenario(needs_server=False)

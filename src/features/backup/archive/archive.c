@@ -93,8 +93,11 @@ enum archive_result archive_list(const struct archive *a, const char *folder, ui
     archive_name(a->cluster, folder, from - 1, after);
     size_t suffix_size = strcmp(folder, FOLDER_DATA) ? NUMBER_DIGITS : 2 * NUMBER_DIGITS + 1;
     struct numbered_listing numbered = {strlen(prefix), suffix_size, from, each, ctx};
-    struct object_listing listing = {
-        .prefix = prefix, .after = from ? after : NULL, .each = visit_entry, .ctx = &numbered};
+    struct object_listing listing = {.prefix = prefix,
+                                     .after = from ? after : NULL,
+                                     .each = visit_entry,
+                                     .ctx = &numbered,
+                                     .checks_versions = !from};
     return object_store_list(a->store, &listing, error) == OBJECT_DONE ? ARCHIVE_OK
                                                                        : ARCHIVE_FAILED;
 }
