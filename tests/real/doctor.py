@@ -152,7 +152,8 @@ def doctor_finds_a_node_that_other_machines_can_use_without_a_password(env):
                               (mutual, [("critical", "passwords"), ("ok", "tls")]),
                               (mutual + " --tls-auth-clients yes", [("ok", "passwords"), ("ok", "tls")]),
                               ("--requirepass secret", [("warning", "tls"), ("ok", "passwords")]),
-                              ("--requirepass secret --protected-mode no", [("critical", "passwords"), ("warning", "tls")])):
+                              ("--requirepass secret --protected-mode no", [("warning", "tls"), ("ok", "passwords")]),
+                              ("--requirepass secret --protected-mode no --peer 0.0.0.0:16379", [("critical", "passwords"), ("warning", "tls")])):
         found = findings(options)
         expect(found == expected, options, found)
 

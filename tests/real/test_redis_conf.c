@@ -319,6 +319,11 @@ TEST(redis_directives_never_open_the_peer_port_without_a_secret)
                     ->peer_port_unprotected);
     assert_true(
         accepted("", "--data d --listen 0.0.0.0:1 --protected-mode no")->peer_port_unprotected);
+    const char *logins[] = {"requirepass x", "aclfile users", "user ann on >x"};
+    for (size_t i = 0; i < sizeof logins / sizeof *logins; i++)
+        assert_false(accepted(logins[i],
+                              "--data d --config redis.conf --listen 0.0.0.0:1 --protected-mode no")
+                         ->peer_port_unprotected);
 }
 
 #define TLS_FILES "tls-cert-file c\ntls-key-file k\ntls-ca-cert-file a\n"
@@ -355,7 +360,7 @@ TEST(the_environment_overrides_files_and_flags_override_the_environment)
 {
     char *variables[] = {"SYNOD_PORT=7005",          "SYNOD_LISTEN=127.0.0.2:1",
                          "SYNOD_ZONE=variable",      "SYNOD_DATA=variable",
-                         "SYNOD_CONFIG=redis.conf",  "SYNOD_REQUIREPASS=",
+                         "SYNOD_CONFIG=redis.conf",  "SYNOD_PROFILE=",
                          "SYNOD_MAXCLIENTS=77",      "SYNOD_NO_CLIENT_HANDOFF=yes",
                          "SYNOD_SERVER_USER=nobody", NULL};
     const struct parsed *p =
@@ -367,6 +372,18 @@ TEST(the_environment_overrides_files_and_flags_override_the_environment)
     assert_string_equal(p->o.bind_listen, "127.0.0.2:7005");
     assert_string_equal(p->o.user, "nobody");
     assert_true(p->o.no_client_handoff && has_setting(&p->o, "maxclients", "77"));
+}
+
+TEST(an_empty_variable_does_not_switch_off_a_protection)
+{
+    char *entries[] = {
+        "SYNOD_ENCRYPTION_KEY_FILE=", "SYNOD_SEEDS=",       "SYNOD_CONFIG=",   "SYNOD_DIR=",
+        "SYNOD_SECRET_FILE=",         "SYNOD_REQUIREPASS=", "SYNOD_ACL_USERS="};
+    for (size_t i = 0; i < sizeof entries / sizeof *entries; i++) {
+        const struct parsed *p = parse_in((char *[]){entries[i], nullptr}, "", "--data d");
+        assert_int_equal(p->status, EXIT_USAGE);
+        assert_non_null(strstr(p->error, "is empty"));
+    }
 }
 
 TEST(variables_of_clients_and_of_kubernetes_are_not_options)

@@ -508,8 +508,9 @@ static void add_cluster_options(struct buf *all, struct server_options *o, struc
 static bool wants_open_peer_port(const struct server_options *o, const struct redis_conf *redis,
                                  const struct shape *shape)
 {
+    bool has_logins = o->password || o->users_file || o->redis.users;
     return !o->protected_mode && !redis->protected_mode_from_redis &&
-           (!redis->bind || *o->peer || shape->seeds);
+           (!(redis->bind || has_logins) || *o->peer || shape->seeds);
 }
 
 /* The service's default needs no line in synod.conf, which release 0.13 would reject. */

@@ -257,17 +257,40 @@ static bool is_foreign_variable(const char *entry)
     return false;
 }
 
-/* Applies one "SYNOD_NAME=value" entry of the environment. An empty value counts as unset. */
+/* Without one of these options, a node would serve other data, or serve it unprotected. */
+static bool needs_value(const char *name)
+{
+    static const char *const names[] = {"CONFIG",
+                                        "INCLUDE",
+                                        "DATA",
+                                        "DIR",
+                                        "SEEDS",
+                                        "SECRET-FILE",
+                                        "ENCRYPTION-KEY-FILE",
+                                        "ENCRYPTION-KEY-COMMAND",
+                                        "REQUIREPASS",
+                                        "ACL-USERS",
+                                        "ACLFILE"};
+    for (size_t i = 0; i < COUNT_OF(names); i++)
+        if (strcmp(name, names[i]) == 0) return true;
+    return false;
+}
+
+/* Applies one "SYNOD_NAME=value" entry of the environment. Most count as unset if empty. */
 static int read_variable(struct reading *r, const char *entry)
 {
     char label[LABEL_SIZE], name[LABEL_SIZE];
     struct arguments a = {0};
     const char *value = strchr(entry, '=');
-    if (!value || !value[1] || is_foreign_variable(entry)) return EXIT_DONE;
+    if (!value || is_foreign_variable(entry)) return EXIT_DONE;
     snprintf(label, sizeof label, "%.*s", (int)(value - entry), entry);
     strcpy(name, label + strlen(VARIABLE_PREFIX));
     for (char *c = name; (c = strchr(c, '_'));) *c = '-';
     if (strcmp(name, "SERVER-USER") == 0) strcpy(name, "user");
+    if (!value[1] && needs_value(name))
+        return cli_usage(r->command, "the variable %s is empty; give it a value, or unset it",
+                         label);
+    if (!value[1]) return EXIT_DONE;
     arguments_add(&a, bytes_str(value + 1));
     return deliver(r, (struct directive){DIRECTIVE_ENVIRONMENT, .label = label}, bytes_str(name),
                    &a);
