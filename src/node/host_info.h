@@ -51,4 +51,10 @@ struct node_host_info {
     } io_threads;
 };
 
+/* The refusal of a node that has neither an identity nor seeds, beside such a folder. */
+#define NODE_ONLY_SET_ASIDE                                                                        \
+    "the data directory has only data that was set aside, so this node would serve a new, empty "  \
+    "database; give --seeds with the other nodes of its cluster, run `synod recover` if it is "    \
+    "the only copy, or move the folders aside-* elsewhere to start over"
+
 #endif

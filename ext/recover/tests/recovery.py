@@ -381,6 +381,9 @@ def the_advice_works_after_a_lost_identity_and_map_and_after_a_mistaken_set_asid
     expect(count(serve(n), "early") == 100 and os.path.isdir(f"{n.dir}/aside-recovery-1/engine"))
     wait_point(c), n.kill()
     recover(n, "--set-aside")
+    before = set(os.listdir(n.dir))
+    done = run([env.synod, "server", "--data", n.dir, "--listen", f"{n.host}:{n.port}"])
+    expect("only data that was set aside" in done.stderr and set(os.listdir(n.dir)) == before, done)
     refuses(n, "move them back", f"{n.dir}/aside-recovery-2")
     for path in pathlib.Path(n.dir, "aside-recovery-2").iterdir():
         path.rename(pathlib.Path(n.dir, path.name))

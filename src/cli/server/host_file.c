@@ -1,5 +1,6 @@
 #include "cli/server/host_file.h"
 #include "cli/server/lanes.h"
+#include "cli/server/quarantine.h"
 #include "cli/server/security.h"
 #include "base/input.h"
 
@@ -47,6 +48,9 @@ int host_file_check(const struct server_options *o, uint64_t *cluster)
     SCOPED_BUF text = {0};
     int result = *o->host_file ? security_read_text(o->host_file, &text) : -ENOENT;
     *cluster = 0;
+    /* The node would refuse too, but only after it has created a store. */
+    if (!o->seed_count && is_empty(o->data_dir) && quarantine_count(o->data_dir, false))
+        return cli_fail(NODE_ONLY_SET_ASIDE);
     if (result == -ENOENT) return EXIT_DONE;
     buf_u8(&text, 0);
     char *rest = (char *)text.data;

@@ -173,11 +173,7 @@ static bool identity_create(struct node *n, char *error, size_t error_size)
     n->identity.witness = c->witness;
     if (c->seeds.list) return true;
     if (c->has_set_aside && !n->identity.restored) {
-        snprintf(error, error_size,
-                 "the data directory has only data that was set aside, so this node would serve a "
-                 "new, empty database; give --seeds with the other nodes of its cluster, run "
-                 "`synod recover` if it is the only copy, or move the folders aside-* elsewhere to "
-                 "start over");
+        snprintf(error, error_size, NODE_ONLY_SET_ASIDE);
         return false;
     }
     if (!identity_create_single(n, error, error_size)) return false;
