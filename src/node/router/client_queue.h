@@ -247,7 +247,8 @@ struct client {
 /* Returns the settings under which the client's next command runs. */
 static inline struct caller client_caller(const struct client *c)
 {
-    return (struct caller){c->user_id, c->follow_epoch, c->db, c->version, c->no_touch, c->waiver};
+    return (struct caller){c->user_id, c->follow_epoch, c->db,
+                           c->version, c->no_touch,     .order = c->waiver};
 }
 
 /* ---- client_queue.c ---- */
