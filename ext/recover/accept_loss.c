@@ -219,7 +219,8 @@ static bool confirm(const struct loss *l, bool yes)
                    "start it instead.\n",
                    status_number(n, "id"));
     puts("A node that was far behind may have older values, which are deleted too. To read them,\n"
-         "run `synod recover --apart --outdated` on a copy of its data directory first.");
+         "run `synod recover --apart --outdated` on a copy of its data directory first.\n"
+         "A standby stops at this point and must be created again. It may have these keys too.");
     if (yes) return true;
     printf("Type 'yes' to delete %" PRIu64 " keys", l->keys);
     return terminal_confirm(" for good: ");

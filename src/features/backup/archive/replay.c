@@ -103,8 +103,10 @@ static bool fail_malformed(struct replay *r, const char *subject)
 
 static bool check_ingest(struct replay *r, int error)
 {
-    return !error || fail(r, "cannot store the restored rows: %s; %s", strerror(-error),
-                          error == -ENOSPC ? "use a disk with more space" : "check the disk");
+    return !error ||
+           fail(r, "cannot store the restored rows: %s; %s", strerror(-error),
+                error == -ENOSPC ? "use a disk with more space"
+                                 : "check the disk, and start over in an empty directory");
 }
 
 /* ---- rows ---- */
