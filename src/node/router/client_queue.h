@@ -259,12 +259,7 @@ static inline struct reply client_reply_writer(struct client *c)
 }
 /* Returns the facts on which the effect of a command's failure on its pipeline depends
  * (txn/order.h). `cmd` is NULL for an unknown command. */
-static inline uint32_t client_failure_facts(const struct client *c, const struct command *cmd)
-{
-    if (!cmd) return 0;
-    bool writes = cmd->flags & CMD_WRITE && !c->session;
-    return (writes ? ORDER_WRITES : 0) | (cmd->flags & CMD_ADMIN ? ORDER_ADMIN : 0);
-}
+uint32_t client_failure_facts(const struct client *c, const struct command *cmd);
 /* Creates a request object for the client's current command, which cannot complete at once, and
  * reserves its place in the client's ordered queue of replies. */
 struct request *client_queue_request(struct client *c);
