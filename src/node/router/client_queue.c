@@ -225,13 +225,6 @@ static struct request *request_for(struct client *c, uint32_t i)
     return r;
 }
 
-uint32_t client_failure_facts(const struct client *c, const struct command *cmd)
-{
-    if (!cmd) return 0;
-    bool writes = cmd->flags & CMD_WRITE && !c->session;
-    return (writes ? ORDER_WRITES : 0) | (cmd->flags & CMD_ADMIN ? ORDER_ADMIN : 0);
-}
-
 struct request *client_queue_request(struct client *c)
 {
     struct node *n = c->node;

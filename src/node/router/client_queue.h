@@ -224,8 +224,7 @@ struct client {
     struct client_last_keyed { /* its latest command with keys (route.c) */
         uint64_t end;          /* follows that command's number */
         int32_t slot;
-        bool more_input;
-        bool mixes_slots; /* its pipeline has used several slots */
+        bool more_input, mixes_slots; /* `mixes_slots`: its pipeline has used several slots */
     } last_keyed;
     struct client_labels labels;
     uint64_t created_at, active_at;
@@ -259,7 +258,12 @@ static inline struct reply client_reply_writer(struct client *c)
 }
 /* Returns the facts on which the effect of a command's failure on its pipeline depends
  * (txn/order.h). `cmd` is NULL for an unknown command. */
-uint32_t client_failure_facts(const struct client *c, const struct command *cmd);
+static inline uint32_t client_failure_facts(const struct client *c, const struct command *cmd)
+{
+    if (!cmd) return 0;
+    bool writes = cmd->flags & CMD_WRITE && !c->session;
+    return (writes ? ORDER_WRITES : 0) | (cmd->flags & CMD_ADMIN ? ORDER_ADMIN : 0);
+}
 /* Creates a request object for the client's current command, which cannot complete at once, and
  * reserves its place in the client's ordered queue of replies. */
 struct request *client_queue_request(struct client *c);
